@@ -12,6 +12,7 @@ PUBLISHER = "events_publisher_levels.py"
 WITHOUT_VENV = "kit.environment.enter = lambda *_, **__: None"
 
 
+@pytest.mark.heavy(reason="it follows an edited copy of the kit in a browser")
 def test_an_added_consumer_has_its_buttons_and_a_crash_shows_its_line(own_kit, page, tmp_path):
     edited = EditedKit(own_kit, tmp_path)
     edited.add_sms('QueueName("textos", retry_delays=(2, 60))', queue="textos")
@@ -48,6 +49,7 @@ def test_the_slider_publishes_with_the_publisher_of_6_0_and_reports_one_that_exi
     assert status == 409 and f"{PUBLISHER}, línea {edited.line_with(PUBLISHER, 'Taly')}" in reply
 
 
+@pytest.mark.heavy(reason="it follows another edited copy in a browser")
 def test_the_board_draws_a_changed_exchange_and_a_lesson_says_that_it_needs_the_original(
     own_kit, page, tmp_path
 ):

@@ -259,6 +259,7 @@ def test_broker_down_leaves_nothing_of_a_node_that_was_killed(local):
     assert not can_connect("127.0.0.1", local._ports["epmd"])
 
 
+@pytest.mark.heavy(reason="it starts a node for a second board")
 @pytest.mark.any_broker
 def test_a_second_board_does_not_push_the_first_one_away(local):
     with board() as (_, events):
@@ -354,6 +355,7 @@ def compose_kit(tmp_path, monkeypatch):
         compose.run("down", "--volumes")
 
 
+@pytest.mark.heavy(reason="it repeats on a container what the other tests check on a node")
 @pytest.mark.docker
 def test_docker_publishes_its_broker_behind_the_board_and_then_on_its_port_again(compose_kit):
     with board() as (attached, events):

@@ -176,6 +176,7 @@ def test_in_tutorial_4_a_key_lights_its_bindings_and_one_without_any_is_counted(
     student.look("tutorial-4")
 
 
+@pytest.mark.heavy(reason="it follows a further tutorial in a browser, in JavaScript")
 def test_tutorial_5_in_node_shows_which_patterns_match(student, page, node, request):  # noqa: F811
     student.program = ["node", str(TUTORIALS / "topics.js")]
     student.environment = {"NODE_PATH": str(node / "node_modules")}
@@ -282,6 +283,7 @@ def test_the_handouts_six_consumers_reject_the_kits_format_and_one_click_mends_i
     assert len(tops) == 6 and tops == sorted(tops)
 
 
+@pytest.mark.heavy(reason="it follows the course's project again, with more delays")
 def test_six_delays_fit_and_a_missing_dead_letter_exchange_is_a_loss(course, page):
     delays_ms = ["100", "200", "300", "400", "500", "600"]
     course.start("consume", "email_queue", "--fails", "always", "--delays", *delays_ms)

@@ -159,6 +159,7 @@ def fresh_node(server, tmp_path):
         yield node
 
 
+@pytest.mark.heavy(reason="it starts a node, and runs its command line tools many times")
 @pytest.mark.slow
 @pytest.mark.not_on_windows("the health check runs in a container of Linux")
 def test_the_health_check_of_the_compose_files_fails_during_an_alarm(fresh_node, server):

@@ -176,6 +176,7 @@ def test_queues_that_cannot_be_purged_are_deleted_all_the_same(kit):
     assert "email_queue" in names and not names & {"stream", RETRY_QUEUE}
 
 
+@pytest.mark.heavy(reason="it breaks a node, and waits for its restart")
 def test_a_node_without_its_workers_is_said_to_need_a_restart_which_mends_it(server, tmp_path):
     with new_node(tmp_path / "node", stock=True) as node:
         # The supervisor gives up only if the worker crashes fast enough, and logging slows that.

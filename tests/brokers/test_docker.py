@@ -98,6 +98,7 @@ def test_a_container_keeps_its_ports_and_data_over_a_kill_and_a_stop(docker):
         }
 
 
+@pytest.mark.heavy(reason="it repeats the student's run of CI with other commands")
 @pytest.mark.docker
 @pytest.mark.parametrize(
     "command, variables, code, words",
@@ -114,6 +115,7 @@ def test_the_quick_tests_run_on_a_container(docker, tmp_path, command, variables
     assert "Arrancando con Docker" in printed and words in printed
 
 
+@pytest.mark.heavy(reason="each case starts a test run with a container of its own")
 @pytest.mark.docker
 @pytest.mark.not_on_windows("it sends POSIX signals")
 @pytest.mark.parametrize("signal_name, code", [("SIGINT", 130), ("SIGKILL", -9)])

@@ -99,6 +99,7 @@ def test_a_copied_or_renamed_folder_has_its_messages_or_says_where_they_are(fold
     assert "ana@eco.com" in run(renamed, CONSUME)
 
 
+@pytest.mark.heavy(reason="it starts a node in a copy of the kit, and then renames it")
 def test_a_running_node_belongs_to_its_renamed_folder_and_not_to_a_copy(folder, node):
     run(folder, UP)
     run(folder, PUBLISH)
@@ -202,6 +203,7 @@ def test_a_hand_made_environment_that_has_moved_is_explained_and_repaired(shared
     assert "Adaptando" not in run(renamed, UP)
 
 
+@pytest.mark.heavy(reason="each case starts a test run with a node of its own")
 @pytest.mark.parametrize("name, to_group", [("SIGTERM", False), ("SIGKILL", True)])
 def test_a_test_run_that_is_ended_from_outside_leaves_no_node(server, tmp_path, name, to_group):
     noted = tmp_path / "pid"

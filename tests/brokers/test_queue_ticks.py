@@ -26,6 +26,7 @@ def kit(server, tmp_path):
         yield own
 
 
+@pytest.mark.heavy(reason="it declares all queues on a disk that is slowed down")
 @pytest.mark.not_on_windows("its nodes keep the short tick")
 def test_queues_that_are_declared_while_the_disk_is_slow_confirm_an_event(kit):
     kit.node.ctl("eval", SLOW_DISK)

@@ -271,6 +271,7 @@ def test_a_class_that_lives_on_loses_the_policy_of_a_killed_deletion(teacher, st
 
 
 @pytest.mark.also_on_rabbitmq("3.10", reason="only an older version has known faults")
+@pytest.mark.heavy("3.10", reason="it starts a node of that version for one sentence")
 def test_the_teacher_is_told_of_a_broker_with_known_faults(teacher, students):
     version = node.local_node().ctl("version").strip()
     said = succeeded(classroom(teacher, "up")).stdout
@@ -478,6 +479,7 @@ def test_new_cards_are_announced_also_after_an_up_that_failed(teacher, students)
     assert up(teacher, "--host", ROOM) == students
 
 
+@pytest.mark.heavy(reason="it waits for the node of a class to stop and start again")
 def test_a_restart_of_the_broker_lets_the_class_in_again_and_its_end_nobody(teacher, students):
     teacher.node.release_port()  # as for the board, whose button restarts it
     teacher.node.stop()

@@ -61,6 +61,7 @@ def test_what_could_not_be_checked_is_said_and_nothing_is_created(kit):
     assert definitions(kit) == before
 
 
+@pytest.mark.heavy(reason="it repeats for the doctor the alarms of tests/smoke")
 @pytest.mark.slow
 @pytest.mark.parametrize(
     "setting, value, normal, resource",

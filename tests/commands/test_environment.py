@@ -55,6 +55,7 @@ def said_by(python) -> str:
     return subprocess.run([python, "-B", "-m", NAME], capture_output=True, text=True).stdout
 
 
+@pytest.mark.heavy(reason="it builds a virtual environment for one tool of the tests")
 def test_a_tool_of_the_tests_is_installed_from_the_folder_too(prepared, tmp_path, monkeypatch):
     python = new_environment(tmp_path / "venv")
     without_internet(monkeypatch, prepared)

@@ -161,6 +161,7 @@ def git_url(builder: Path, source: Path, folder: Path) -> str:
     return f"git+{clone.as_uri()}"
 
 
+@pytest.mark.heavy(reason="it builds the wheel again from each kind of source")
 @pytest.mark.parametrize("packed", [sdist, zip_of_the_repository, git_url])
 def test_every_way_to_hand_over_the_kit_gives_the_same_wheel(
     packed, builder, source, wheel, tmp_path

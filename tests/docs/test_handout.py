@@ -32,6 +32,7 @@ def test_the_guide_names_the_folders_that_the_tests_can_do_without():
     assert re.search(r"las carpetas `(\S+)` y `(\S+)`", guide).groups() == SOLUTION_FOLDERS
 
 
+@pytest.mark.heavy(reason="it loads all tests again, in a copy without the solutions")
 def test_every_test_file_loads_and_the_checks_of_the_pages_pass_without_the_solutions(handout):
     checks = "test_readme.py or test_structure.py"
     command = sys.executable, "-m", "pytest", "-q", "-m", "quick and not broker", "-k", checks

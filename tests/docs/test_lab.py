@@ -102,6 +102,7 @@ def test_the_lab_page_shows_what_the_scripts_print(own_kit, smtp_python, tmp_pat
     assert len(lab.recorded) > 20
 
 
+@pytest.mark.heavy(reason="it runs the remaining experiment of the laboratory")
 @pytest.mark.only_on_rabbitmq("4.3", reason="older quorum queues have no delayed retries")
 def test_the_lab_page_shows_the_delayed_retries_of_rabbitmq_4_3(own_kit, record):
     if [int(number) for number in own_kit.node.ctl("version").split(".")] < [4, 3]:
@@ -111,7 +112,13 @@ def test_the_lab_page_shows_the_delayed_retries_of_rabbitmq_4_3(own_kit, record)
     assert len(lab.recorded) > 3
 
 
-@pytest.mark.parametrize("event_format", ["cloudevents", "flat"])
+@pytest.mark.parametrize(
+    "event_format",
+    [
+        "cloudevents",
+        pytest.param("flat", marks=pytest.mark.heavy(reason="it repeats all the exercises")),
+    ],
+)
 def test_the_eight_exercises_work_as_described(kit, tmp_path, record, monkeypatch, event_format):
     monkeypatch.setenv("EVENT_FORMAT", event_format)
     root = workshop_in(kit, tmp_path / "kit", record).root

@@ -303,6 +303,7 @@ def words(svg: str) -> list[str]:
     return re.sub(r"<[^>]*>", "", svg.replace("</text><text", "<")).split("\n")
 
 
+@pytest.mark.heavy(reason="it runs the demos again, to draw their pictures")
 @pytest.mark.skipif(sys.platform == "win32", reason="needs a pseudo-terminal")
 def test_the_pictures_show_what_the_scripts_print(kit, tmp_path, request):
     docs = ROOT / "docs" / "img"

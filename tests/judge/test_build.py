@@ -57,6 +57,7 @@ def test_in_a_students_vhost_a_queue_of_the_same_name_keeps_its_messages(
     assert names() == before and laptop.depth("mi_cola") == laptop.depth("loyalty_queue") == 1
 
 
+@pytest.mark.heavy(reason="it judges a program again for each hint")
 @pytest.mark.any_broker
 def test_hints_come_in_two_steps_and_a_stage_that_was_passed_is_named(
     laptop, tmp_path, monkeypatch, capsys
@@ -171,6 +172,7 @@ def test_on_an_overloaded_machine_a_timeout_is_no_verdict(laptop, tmp_path, monk
     assert batch.run_job(laptop.url, batch.GradingJob(file, 0, ""), 1).verdict == "unknown"
 
 
+@pytest.mark.heavy(reason="it starts a node, and judges a program after each edit")
 @pytest.mark.any_broker
 def test_watch_keeps_its_broker_and_checks_the_failing_stage_first(server, tmp_path):
     file = written(tmp_path / "mío.py", stage_solution(1))

@@ -105,6 +105,7 @@ def test_a_program_is_said_to_remember_only_once_it_has_acked_a_duplicate(acks, 
     assert check_rules(history, CHALLENGES[2])["doubled"].hint == hint
 
 
+@pytest.mark.heavy(reason="it starts a node to repeat a verdict with --command")
 def test_a_program_in_any_language_is_graded_from_its_own_folder(server, tmp_path):
     (tmp_path / "mine.py").write_text(solution(4), encoding="utf-8")
     result = run_grade(

@@ -83,6 +83,7 @@ def test_the_verdict_on_a_sound_event_among_the_dead_letters_has_its_body(mortal
     assert json.loads(result.evidence.body)["id"] == result.broken[rule].events[0]
 
 
+@pytest.mark.heavy(reason="it repeats two verdicts with a judge that is slowed down")
 @pytest.mark.any_broker
 @pytest.mark.parametrize(
     "text, first", [(NEVER_ASKS, "answers"), (solution(6), None)], ids=["never asks", "right"]
@@ -131,6 +132,7 @@ def test_a_slow_machine_changes_no_verdict_on_a_retry_that_waits_in_memory(
     assert result.verdict == "valid" if is_right else rule in result.broken, result
 
 
+@pytest.mark.heavy(reason="its publisher keeps the judge busy for most of a minute")
 @pytest.mark.any_broker
 def test_a_publisher_that_counts_a_multiple_ack_once_is_caught(mortal_node, tmp_path):
     mortal_node.start()

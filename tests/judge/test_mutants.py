@@ -87,6 +87,7 @@ def test_the_lists_name_only_mutants_that_exist():
     assert {*HARMLESS, *SAMPLE} <= mutants().keys()
 
 
+@pytest.mark.heavy(reason="it takes many programs through the stages at once")
 @pytest.mark.faults
 @pytest.mark.any_broker
 def test_a_mutant_fails_or_gets_a_warning_unless_it_is_harmless(kit, tmp_path):

@@ -206,6 +206,7 @@ def test_each_fault_of_a_stage_is_reported_by_its_name(kit, tmp_path, stage):
         assert list(pool.map(reported, faults)) == faults
 
 
+@pytest.mark.heavy(reason="it repeats the stages with programs in other styles")
 @pytest.mark.any_broker
 def test_programs_of_other_styles_get_their_verdicts_and_warnings(kit, tmp_path):
     def judged(name):
@@ -310,6 +311,7 @@ def test_the_solution_in_java_passes_all(kit, tmp_path, class_path):
     assert outcome(StageJudge(kit.url, command, None)) == (None, [])
 
 
+@pytest.mark.heavy(reason="it repeats all stages with a program that uses common")
 def test_the_same_service_on_common_passes_all(kit, tmp_path):
     (tmp_path / "mi_consumidor.py").write_text(skeleton_with(""), encoding="utf-8")
     text = dict(blocks(read(ROOT / "docs" / "estudiantes" / "construir.md")))["python"]

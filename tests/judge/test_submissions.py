@@ -78,6 +78,7 @@ def test_a_challenge_without_a_broker_ends_in_one_sentence(number, tmp_path):
     assert ran.stderr == "No hay broker: usa python kit.py broker up.\n"
 
 
+@pytest.mark.heavy(reason="it waits until the time limit of the judge has passed")
 def test_a_right_and_slow_program_is_told_its_pace(shared_node, tmp_path, monkeypatch):
     monkeypatch.setattr("tools.judge.grading.TIME_LIMIT_S", 15)
     (file := tmp_path / "lento.py").write_text(

@@ -49,6 +49,7 @@ def run(tmp_path, monkeypatch, capsys):
     return run
 
 
+@pytest.mark.heavy(reason="it takes a program through the stages in both ways of judging")
 def test_a_consumer_without_effects_is_told_of_the_flag_and_passes_stage_3_with_it(laptop, run):
     code, said = run("build", COUNTS, "--hint", "--hint")
     assert code == 1 and build.BY_EFFECTS in said and "start()" not in said

@@ -177,6 +177,7 @@ def publish_slow(kit, count: int, seconds: float) -> None:
     )
 
 
+@pytest.mark.heavy(reason="it waits for the broker's consumer timeout")
 def test_an_event_that_takes_longer_than_the_broker_waits_names_the_prefetch(impatient):
     consumer = impatient.start_consumer("email")
     publish_slow(impatient, count=1, seconds=5)
@@ -185,6 +186,7 @@ def test_an_event_that_takes_longer_than_the_broker_waits_names_the_prefetch(imp
     consumer.wait_for("Conectado de nuevo")
 
 
+@pytest.mark.heavy(reason="it works for longer than the broker's consumer timeout")
 def test_many_slow_events_never_keep_one_waiting_for_longer_than_the_broker_does(
     impatient, monkeypatch
 ):

@@ -122,6 +122,7 @@ def test_a_dead_url_beside_a_live_one_is_a_failure(team):
     assert passed(report)[: len(STEPS)] == STEPS
 
 
+@pytest.mark.heavy(reason="it waits for a step and for the clean-up to time out")
 @pytest.mark.slow
 def test_a_broker_that_stops_answering_midway_is_given_up(team):
     with closing(Proxy(team.node.port)) as proxy:

@@ -137,6 +137,7 @@ def test_a_file_of_the_node_that_a_power_cut_left_empty_is_named(tmp_path):
         node.Node(tmp_path)
 
 
+@pytest.mark.heavy(reason="it waits for its node to stop and start again")
 def test_a_node_starts_after_a_chmod_of_the_whole_folder(own_kit):
     """https://github.com/laradock/laradock/issues/2048"""
     own_kit.node.stop()

@@ -80,6 +80,7 @@ def test_messages_that_were_there_before_it_are_counted_in_two_snapshots_as_the_
         wait_until(lambda: ready_counts()[-2:] == [5, 5], "two snapshots with 5 ready messages")
 
 
+@pytest.mark.heavy(reason="each case raises and clears an alarm under a board")
 @pytest.mark.parametrize("known", [True, False], ids=["known before", "reported by the broker"])
 def test_in_an_alarm_the_event_waits_at_the_exchange_and_then_enters(own_kit, monkeypatch, known):
     def last_steps(board) -> list[tuple[str, bool]]:
