@@ -111,7 +111,9 @@ def test_a_vhost_that_is_down_is_named_and_waited_for(own_kit):
     vhost = own_kit.url.rpartition("/")[2]
     own_kit.node.ctl(
         "eval",
-        f'{{ok, P}} = rabbit_vhost_sup_sup:get_vhost_sup(<<"{vhost}">>),'
+        # Otherwise a young node of 4.3 starts the vhost again within half a minute.
+        "application:set_env(rabbit, vhost_process_reconciliation_enabled, false),"
+        f' {{ok, P}} = rabbit_vhost_sup_sup:get_vhost_sup(<<"{vhost}">>),'
         " supervisor:terminate_child(rabbit_vhost_sup_sup, hd(proplists:"
         "get_value('$ancestors', element(2, process_info(P, dictionary))))).",
     )
