@@ -752,6 +752,16 @@ def test_a_consumer_without_a_broker_is_not_dead(wire):
     assert disconnect_labels(wire, 4) == {}
 
 
+@pytest.mark.parametrize("was_ours", [True, False], ids=["of the board", "of a terminal"])
+def test_a_program_that_has_ended_stays_away_when_a_new_script_gets_its_pid(wire, was_ours):
+    ours = {8} if was_ours else set()
+    wire.close(wire.consume("email", pid=8), "closed")
+    assert disconnect_labels(wire, 1, ours)
+    assert disconnect_labels(wire, 60) == {}
+    wire.consume("loyalty", pid=8)
+    assert disconnect_labels(wire, 60, ours={8}) == {"p2": ""}
+
+
 @pytest.mark.slow
 def test_programs_that_come_and_go_are_forgotten(wire):
     for pid in range(1, 3 * clients.MAX_CONNECTIONS):

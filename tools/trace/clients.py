@@ -85,13 +85,15 @@ class Processes:
         self, at: float, ours: Collection[int], slow: Collection[int]
     ) -> tuple[ClientProgram, ...]:
         """Return the programs to display. `ours` and `slow` hold process ids."""
+        for process in self._processes:
+            process.has_left |= not process.connections and process.pid not in ours
         return tuple(
             ClientProgram(
                 id=process.program_id(queue),
                 name=process.name,
                 role=process.role,
                 queue=queue,
-                ours=process.pid in ours,
+                ours=process.pid in ours and not process.has_left,
                 slow=process.pid in slow,
                 gone=self._disconnect_label(process, ours),
                 foreign=process.is_foreign,
@@ -145,7 +147,7 @@ class Processes:
     def _may_reconnect(self, process: ClientProcess, ours: Collection[int]) -> bool:
         """Return whether the board still runs the process, or the process waits for the broker."""
         waits_for_broker = bool(self._broker_stopped_at) and process.disconnect_cause == "broker"
-        return process.pid in ours or waits_for_broker
+        return (process.pid in ours and not process.has_left) or waits_for_broker
 
     def _disconnect_label(self, process: ClientProcess, ours: Collection[int]) -> str:
         if process.connections:
@@ -176,6 +178,7 @@ class Processes:
     def _attach_connection(self, connection: int, process: ClientProcess) -> None:
         process.connections.add(connection)
         process.disconnected_at = 0.0
+        process.has_left = False
         self.version += 1
         self._by_connection[connection] = process
 

@@ -53,6 +53,9 @@ class ClientProcess:
     language: str = ""
     is_named: bool = False  # It has a connection name.
     is_foreign: bool = True  # It is not one of the kit's programs.
+    # It was once disconnected while no script of the board had its pid. A script that has that pid
+    # later is another process, because the system uses its ids again.
+    has_left: bool = False
     number: int = 1  # Distinguishes processes that have the same label.
     connections: set[int] = field(default_factory=set)  # Only the open ones.
     connects_anew: bool = False  # It has published on one connection after another.
