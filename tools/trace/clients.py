@@ -93,8 +93,8 @@ class Processes:
                 name=process.name,
                 role=process.role,
                 queue=queue,
-                ours=process.pid in ours and not process.has_left,
-                slow=process.pid in slow,
+                ours=process.is_among(ours),
+                slow=process.is_among(slow),
                 gone=self._disconnect_label(process, ours),
                 foreign=process.is_foreign,
                 language=process.language,
@@ -147,7 +147,7 @@ class Processes:
     def _may_reconnect(self, process: ClientProcess, ours: Collection[int]) -> bool:
         """Return whether the board still runs the process, or the process waits for the broker."""
         waits_for_broker = bool(self._broker_stopped_at) and process.disconnect_cause == "broker"
-        return (process.pid in ours and not process.has_left) or waits_for_broker
+        return process.is_among(ours) or waits_for_broker
 
     def _disconnect_label(self, process: ClientProcess, ours: Collection[int]) -> str:
         if process.connections:
@@ -253,6 +253,7 @@ class Processes:
         into.connections |= process.connections
         if into.connections:
             into.disconnected_at = 0.0
+            into.has_left = False
         else:
             into.disconnected_at = max(into.disconnected_at, process.disconnected_at)
         into.risks |= process.risks

@@ -1,6 +1,6 @@
 """A client process: its name, its queues and exchanges, and the risks that it has shown."""
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from dataclasses import dataclass, field
 
 from ecomarket._scripts import CONSUMER_SCRIPTS
@@ -105,6 +105,10 @@ class ClientProcess:
     def is_role_determined(self) -> bool:
         """Whether the process has published, consumed or disconnected."""
         return self.role != "other" or not self.connections
+
+    def is_among(self, pids: Collection[int]) -> bool:
+        """Return whether it is one of these scripts, not an earlier process with the same pid."""
+        return self.pid in pids and not self.has_left
 
     def has_been_disconnected_for(self, duration_s: float, at: float) -> bool:
         return not self.connections and at >= self.disconnected_at + duration_s
