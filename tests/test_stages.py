@@ -43,9 +43,10 @@ def test_docker(): pass
 @mark.docker
 @mark.heavy(reason="it takes minutes")
 def test_graded(): pass
-@mark.heavy("3.10", reason="it takes minutes")
+@mark.heavy("3.10", "3.13", "windows", reason="it takes minutes")
 @mark.broker
-@mark.also_on_rabbitmq("3.10", reason="it differs")
+@mark.windows(reason="it has sockets")
+@mark.also_on_rabbitmq("3.10", "3.13", reason="it differs")
 def test_partition(): pass
 @mark.quick
 @mark.broker
@@ -80,10 +81,11 @@ CHOSEN = {
     "windows": "paths",
     "docker": "docker",
     "heavy-4.3": "heavy cluster",
+    "heavy-3.13": "partition",
     "heavy-3.10": "cluster partition",
     "heavy-4.2": "quick",
     "heavy-docker": "graded",
-    "heavy-windows": "signals",
+    "heavy-windows": "signals partition",
     "long-4.3": f"quick any fault differs signals heavy cluster partition {ON_ANY}",
     "long-3.10": f"quick any fault differs cluster partition {ON_ANY}",
 }
@@ -220,7 +222,7 @@ def default_stages() -> set[str]:
         ('only_on_rabbitmq("3.12", reason="x")', "no stage has RabbitMQ 3.12"),
         ('only_on_windows(reason="x")\n@mark.not_on_windows("x")', "is in no stage"),
         ('only_on_rabbitmq("3.9", reason="x")\n@mark.heavy(reason="x")', "RabbitMQ 3.9 for it"),
-        ('also_on_rabbitmq("3.13", reason="x")\n@mark.heavy(reason="x")', "RabbitMQ 3.13 for it"),
+        ('also_on_rabbitmq("3.9", reason="x")\n@mark.heavy(reason="x")', "RabbitMQ 3.9 for it"),
         ('heavy("4,3", reason="x")', "no stage has RabbitMQ 4,3"),
         ("windows", "a reason"),
         ('also_on_rabbitmq(reason="x")', "a version"),

@@ -18,7 +18,7 @@ LONG_VERSIONS = {NEWEST, BETWEEN, OF_DEBIAN}
 IN_CI = {"quick", "docker", "windows", NEWEST, OF_THE_COURSE, OF_DEBIAN, WITHOUT_RETRIES}
 STAGES = {
     *IN_CI,
-    *(f"heavy-{place}" for place in ("docker", "windows", *LONG_VERSIONS)),
+    *(f"heavy-{place}" for place in ("docker", "windows", OF_THE_COURSE, *LONG_VERSIONS)),
     *(f"long-{version}" for version in LONG_VERSIONS),
 }
 
