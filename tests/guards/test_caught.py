@@ -6,7 +6,8 @@ from tests.guards.guard import areas, guards_of
 from tests.guards.trial import CAUGHT, trials_on
 from tests.support.paths import ROOT
 
-pytestmark = [pytest.mark.slow, pytest.mark.any_broker]
+# With any_broker, this one long file would keep the stage `oldest` running after all its others.
+pytestmark = pytest.mark.slow
 
 
 @pytest.mark.skipif(not (ROOT / ".git").exists(), reason="git lists the files to copy")
