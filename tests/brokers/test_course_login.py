@@ -55,6 +55,7 @@ def set_guest_password(client: ManagementClient, password: str) -> None:
     client.request("PUT", "users/guest", {"password": password, "tags": "administrator"})
 
 
+@pytest.mark.heavy("3.10", "3.13", reason="each version starts a node twice")
 @pytest.mark.also_on_rabbitmq("3.10", "3.13", reason="their definitions differ")
 @pytest.mark.parametrize("login", COURSE)
 def test_the_courses_login_uses_the_default_vhost_and_its_management_page(teacher, login):
@@ -164,6 +165,7 @@ def test_a_password_that_a_person_chose_ends_the_courses_login_and_the_kits_does
     broker_up(teacher)
 
 
+@pytest.mark.heavy("3.10", "3.13", reason="each version starts a node twice")
 @pytest.mark.also_on_rabbitmq("3.10", "3.13", reason="their definitions differ")
 def test_a_class_ends_the_courses_login_until_the_class_is_deleted(teacher):
     node = teacher.node
