@@ -325,6 +325,7 @@ def test_a_killed_board_leaves_none_of_its_programs_behind(up):
     wait_until(lambda: up.consumers("loyalty_queue") == 0, "the end of the consumer")
 
 
+@pytest.mark.heavy(reason="it starts and ends the board twice")
 def test_a_program_of_others_is_named_and_waited_for(up):
     board = Board(up)
     wanted = pika.URLParameters(up.url)

@@ -35,6 +35,7 @@ def test_an_added_consumer_has_its_buttons_and_a_crash_shows_its_line(own_kit, p
         assert status == 409 and f"{PUBLISHER}, línea {edited.line_with(PUBLISHER, slip)}" in reply
 
 
+@pytest.mark.heavy(reason="it starts a node and a board for an edited copy of the kit")
 def test_the_slider_publishes_with_the_publisher_of_6_0_and_reports_one_that_exits(
     own_kit, tmp_path
 ):

@@ -313,6 +313,7 @@ def test_a_password_is_not_shown_in_the_line_that_leads_to_the_board(foreign, mo
         assert "s3cr3t0" not in attached.notice
 
 
+@pytest.mark.heavy(reason="it needs two nodes for one choice")
 def test_the_broker_of_rabbitmq_url_is_preferred_to_a_node_that_the_scripts_do_not_use(
     local, shared_node, monkeypatch
 ):

@@ -136,6 +136,7 @@ def test_tutorial_1_goes_through_the_default_exchange_and_the_kit_folds_away(kit
     expect(page.get_by_role("button", name="Cortar consumidor de hello")).to_be_visible()
 
 
+@pytest.mark.heavy(reason="it follows a further tutorial in a browser")
 def test_in_tutorial_2_two_workers_share_a_queue_and_equal_texts_are_no_duplicates(student, page):
     student.start("worker")
     student.start("worker")
@@ -147,6 +148,7 @@ def test_in_tutorial_2_two_workers_share_a_queue_and_equal_texts_are_no_duplicat
     student.look("tutorial-2")
 
 
+@pytest.mark.heavy(reason="it follows a further tutorial in a browser")
 def test_in_tutorial_3_each_temporary_queue_gets_a_copy(student, page):
     student.start("subscribe", "logs", "fanout")
     student.start("subscribe", "logs", "fanout")
@@ -189,6 +191,7 @@ def test_tutorial_5_in_node_shows_which_patterns_match(student, page, node, requ
     record(request, page, "tablero-propio.png")
 
 
+@pytest.mark.heavy(reason="it follows a further tutorial in a browser")
 def test_in_tutorial_6_the_reply_is_seen_although_its_client_has_already_gone(student, page):
     student.start("rpc_server", keys=1)
     student.run("rpc_client", "12")

@@ -50,11 +50,13 @@ def assert_that_a_retry_returns(kit):
     wait_until(lambda: kit.depth("email_queue") == 1, "the retry's return to email_queue")
 
 
+@pytest.mark.heavy(reason="it breaks a worker inside the node, on each version")
 def test_a_worker_whose_queue_was_deleted_does_not_stop_the_other_workers(declared_kit):
     declared_kit.node.ctl("eval", START_WORKER_WITHOUT_QUEUE)
     assert_that_a_retry_returns(declared_kit)
 
 
+@pytest.mark.heavy(reason="it kills workers inside the node, on each version")
 def test_workers_that_crash_are_replaced(declared_kit):
     declared_kit.node.ctl("eval", KILL_WORKERS)
     assert_that_a_retry_returns(declared_kit)
@@ -76,6 +78,7 @@ def test_the_nodes_of_the_tests_start_without_code_of_the_kit(shared_node, own_k
     assert not evaluates_code(shared_node) and not evaluates_code(own_kit.node)
 
 
+@pytest.mark.heavy(reason="it restarts a node on each version")
 def test_queues_can_be_declared_after_a_vhost_was_deleted_during_its_elections(own_kit):
     node, vhost = own_kit.node, BrokerUrl(own_kit.url).vhost
     own_kit.declare()

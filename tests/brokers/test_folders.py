@@ -72,7 +72,7 @@ def stored_in(folder: Path) -> dict:
     return {file: file.read_bytes() for file in (folder / ".state").rglob("*") if file.is_file()}
 
 
-@pytest.mark.heavy("3.10", "4.3", reason="it starts several nodes, so CI runs it on 3.13 alone")
+@pytest.mark.heavy(reason="it starts a node three times on each version")
 @pytest.mark.also_on_rabbitmq("3.10", "3.13", reason="old quorum queues store their own path")
 def test_a_copied_or_renamed_folder_has_its_messages_or_says_where_they_are(folder, node):
     run(folder, UP)
@@ -140,6 +140,7 @@ def test_a_stored_path_with_other_letters_is_read_as_erlang_writes_it(tmp_path, 
     )
 
 
+@pytest.mark.heavy(reason="it starts a node for a rare kind of disk")
 def test_on_a_disk_that_ignores_chmod_the_cookie_is_kept_elsewhere(server, tmp_path, monkeypatch):
     """Mounting such a disk needs root, so the test only tells the kit that this is one."""
     monkeypatch.setattr(node_folder, "_supports_file_permissions", lambda folder: False)
@@ -184,6 +185,7 @@ def test_doctor_names_a_script_of_the_demo_that_is_missing_or_broken(folder):
     assert "loyalty_consumer_simple.py, line 2" in shown
 
 
+@pytest.mark.heavy(reason="it builds a virtual environment in a copy of the kit")
 def test_a_hand_made_environment_that_has_moved_is_explained_and_repaired(shared_node, folder):
     venv = folder / ".venv"
     venv.unlink()

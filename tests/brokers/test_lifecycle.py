@@ -111,6 +111,7 @@ def test_a_broker_that_rabbitmq_url_names_is_used_without_a_question(
     assert "(el de RABBITMQ_URL)" in capsys.readouterr().out
 
 
+@pytest.mark.heavy(reason="it starts a node several times")
 @pytest.mark.only_on_rabbitmq("4.3", reason="3.10 reads the data of any older version")
 def test_broker_up_sets_the_data_of_an_older_rabbitmq_aside_only_with_a_yes(
     server, own_state, docker_without_compose, tmp_path, monkeypatch, capsys
@@ -132,6 +133,7 @@ def test_broker_up_sets_the_data_of_an_older_rabbitmq_aside_only_with_a_yes(
         assert broker.run_down() == 0
 
 
+@pytest.mark.heavy(reason="it starts a node for a rare port")
 @pytest.mark.any_broker
 def test_broker_up_on_a_port_above_55535_says_where_the_management_api_is(
     server, own_state, docker_without_compose, monkeypatch, capsys

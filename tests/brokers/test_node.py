@@ -95,6 +95,7 @@ def test_processes_at_the_same_time_choose_different_ports():
     assert len(set(chosen)) == len(chosen) == 5 * (PORT_BLOCK_SIZE + 50)
 
 
+@pytest.mark.heavy(reason="it starts a node twice, for a rare race")
 @pytest.mark.any_broker
 def test_a_new_node_chooses_again_if_a_port_is_taken_meanwhile(server, tmp_path, monkeypatch):
     with socket.create_server(("127.0.0.1", 0)) as other:

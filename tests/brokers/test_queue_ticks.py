@@ -35,6 +35,7 @@ def test_queues_that_are_declared_while_the_disk_is_slow_confirm_an_event(kit):
     assert {body for _, body in kit.messages("email_queue")} == {b"first"}
 
 
+@pytest.mark.heavy(reason="it starts a node, and waits for several refreshes")
 @pytest.mark.slow
 def test_the_counts_are_refreshed_more_often_than_by_default(kit):
     path = f"queues/{BrokerUrl(kit.url).vhost}?disable_stats=true&enable_queue_totals=true"

@@ -203,6 +203,7 @@ def test_a_good_row_that_never_left_misses_its_target_however_few_the_connection
     assert "| 2 | over 2 |" in report.fill(PAGE, results)
 
 
+@pytest.mark.heavy(reason="it runs a benchmark")
 def test_dead_letters_are_counted_exported_and_replayed_by_the_kit_and_by_bare_pika(measured):
     found = letters.letters(measured)
     assert found["dead letters"] == EVENTS

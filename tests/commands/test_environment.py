@@ -70,6 +70,7 @@ def test_a_folder_with_the_packages_is_enough(prepared):
     assert said_by(environment.ensure(venv, prepared / "requirements.txt", yes=False)) == "hola\n"
 
 
+@pytest.mark.heavy(reason="it builds a virtual environment for one kind of path")
 def test_an_environment_is_made_also_in_a_folder_that_does_not_exist_yet(tmp_path, monkeypatch):
     """The benchmarks keep their environment in .state, which a fresh clone lacks."""
     without_internet(monkeypatch, tmp_path)
@@ -79,6 +80,7 @@ def test_an_environment_is_made_also_in_a_folder_that_does_not_exist_yet(tmp_pat
     assert subprocess.run([python, "--version"]).returncode == 0
 
 
+@pytest.mark.heavy(reason="it finishes a virtual environment with pip")
 def test_an_environment_that_was_interrupted_in_the_middle_of_pip_is_finished(prepared, folder):
     venv = folder / ".venv"
     activate = environment._python(venv).with_name("activate")
@@ -134,6 +136,7 @@ def ensured(folder, **more):
     return environment.ensure(folder / ".venv", folder / "requirements.txt", yes=False, **more)
 
 
+@pytest.mark.heavy(reason="it builds a virtual environment with other settings of pip")
 def test_settings_of_pip_say_where_packages_come_from_and_not_where_they_go(
     prepared, folder, monkeypatch
 ):
@@ -277,6 +280,7 @@ def test_new_requirements_keep_what_the_user_added_to_the_kits_environment(folde
     assert environment.is_current(folder / ".venv", folder / "requirements.txt")
 
 
+@pytest.mark.heavy(reason="it rebuilds a virtual environment")
 def test_the_kits_environment_is_rebuilt_when_its_python_is_uninstalled(prepared, folder):
     """Earlier releases also stamped a user's environment, so even now no package is deleted."""
     venv = folder / ".venv"

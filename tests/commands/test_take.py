@@ -91,6 +91,7 @@ def test_the_folder_cites_no_page_that_it_lacks():
     assert cited <= set(files)
 
 
+@pytest.mark.heavy(reason="it runs mypy without a cache")
 @pytest.mark.slow
 @pytest.mark.not_on_windows("mypy is not installed there")
 def test_the_folder_passes_strict_mypy_and_a_misspelt_method_does_not(offline, folder):

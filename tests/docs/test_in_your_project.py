@@ -89,6 +89,7 @@ def test_the_default_exchange_reaches_a_queue_by_its_name_and_returns_what_none_
 # ---------------------------------------------------------------- web applications
 
 
+@pytest.mark.heavy(reason="each case starts a web server beside a node of its own")
 @pytest.mark.parametrize("program", ["uvicorn", "gunicorn"])
 def test_a_web_application_answers_202_only_for_what_the_broker_has(own_kit, folder, program):
     require(importlib.util.find_spec(program), program)
@@ -234,6 +235,7 @@ def test_a_handler_is_tested_without_a_broker(folder):
     assert "1 passed" in result.stdout
 
 
+@pytest.mark.heavy(reason="it waits for three heartbeats")
 def test_work_that_outlasts_three_heartbeats_is_finished_after_ctrl_c(kit, folder):
     order(kit, [1, 2], seconds=3 * HEARTBEAT_S + 1)
     consumer = start(kit, folder, sys.executable, "long_work.py")

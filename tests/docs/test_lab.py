@@ -156,6 +156,7 @@ def workshop_in(kit, folder: Path, record: bool) -> Lab:
     return Lab(kit, record, root=folder)
 
 
+@pytest.mark.heavy(reason="it plays the whole workshop beside a board, on its own node")
 @pytest.mark.any_broker
 def test_the_workshop_page_works_as_described(own_kit, tmp_path, record):
     def has_every_effect() -> bool:

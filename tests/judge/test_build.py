@@ -80,6 +80,7 @@ def test_hints_come_in_two_steps_and_a_stage_that_was_passed_is_named(
     assert "La etapa 2 ya la pasabas" in said()
 
 
+@pytest.mark.heavy(reason="it starts a node for one run of the command")
 @pytest.mark.any_broker
 def test_the_command_writes_a_skeleton_and_ends_its_json_with_the_stage(server, tmp_path):
     ran = subprocess.run(
@@ -161,6 +162,7 @@ def test_the_progress_of_an_earlier_release_is_kept(tmp_path):
     assert progress.save_result(file, "mío.py", BuildResult(3, 8), 0, "abc").best == 7
 
 
+@pytest.mark.heavy(reason="it judges a program twice, for a rare timeout")
 @pytest.mark.any_broker
 def test_on_an_overloaded_machine_a_timeout_is_no_verdict(laptop, tmp_path, monkeypatch, capsys):
     monkeypatch.setenv("STATE_DIR", str(laptop.state))

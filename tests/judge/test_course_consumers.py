@@ -41,6 +41,7 @@ def stage_of_variant(kit, consumer, stage, old, new):
     return checked(judge_of(kit.url, consumer, read(consumer).replace(old, new)), stage)
 
 
+@pytest.mark.heavy(reason="it judges the stages of one program three times")
 def test_after_one_edit_build_and_grade_say_what_passed_and_what_was_not_checked(
     laptop, consumer, monkeypatch, capsys
 ):

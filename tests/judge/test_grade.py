@@ -67,6 +67,7 @@ def test_a_starter_breaks_the_rule_it_is_meant_to_and_no_other(number, shared_no
     assert len(result.evidence.history) >= 3
 
 
+@pytest.mark.heavy(reason="it judges a whole challenge for the words of one verdict")
 def test_the_verdict_shows_the_second_effect_and_why(shared_node, tmp_path, capsys):
     result = judged(shared_node, starter(2).read_text("utf-8"), 2, tmp_path)
     print_result(result)

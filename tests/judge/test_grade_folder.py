@@ -46,6 +46,7 @@ def own_state(tmp_path, monkeypatch):
     monkeypatch.setattr(grade, "RESULTS_FOLDER", tmp_path / ".state")
 
 
+@pytest.mark.heavy(reason="it grades a whole folder, and kills its node")
 def test_each_program_of_a_folder_has_its_row_whatever_the_others_do(
     mortal_node, tmp_path, monkeypatch, capsys
 ):

@@ -32,6 +32,7 @@ SEEDS = int(os.environ.get("KIT_SEEDS", "1"))
 by_seed = pytest.mark.parametrize("seed", range(1, SEEDS + 1))
 
 
+@pytest.mark.heavy(reason="CI has the verdict `valid` from the kit's own consumer")
 @by_seed
 @pytest.mark.parametrize("number", NUMBERS if SEEDS > 1 else (1, 2, 3, 5, 6, 7))
 def test_a_solution_of_the_teachers_page_passes(number, seed, mortal_node, tmp_path):
@@ -75,6 +76,7 @@ def test_a_wrong_program_is_caught_with_the_right_rule(name, seed, mortal_node, 
     assert rule in result.broken, result
 
 
+@pytest.mark.heavy(reason="it judges one of the wrong programs again")
 @pytest.mark.any_broker
 def test_the_verdict_on_a_sound_event_among_the_dead_letters_has_its_body(mortal_node, tmp_path):
     mortal_node.start()
@@ -162,6 +164,7 @@ def test_a_judge_whose_broker_does_not_answer_says_so(mortal_node, tmp_path):
     assert result.verdict == "unknown" and "falló el broker del juez" in result.reason
 
 
+@pytest.mark.heavy(reason="each case judges a whole challenge, for a rare program")
 @pytest.mark.any_broker
 @pytest.mark.parametrize("name", HOSTILE)
 def test_nothing_is_left_of_a_hostile_program(name, mortal_node, tmp_path):

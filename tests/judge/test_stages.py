@@ -281,6 +281,7 @@ def stage_in_progress(kit, tmp_path):
         yield result
 
 
+@pytest.mark.heavy(reason="it starts a node, kills it and starts it again")
 @pytest.mark.any_broker
 def test_a_broker_that_dies_is_not_blamed_on_the_program(own_kit, tmp_path):
     with stage_in_progress(own_kit, tmp_path) as result:

@@ -75,6 +75,7 @@ def test_grade_ends_with_the_verdict_after_the_body_of_a_rejected_event(laptop, 
     assert said.splitlines()[-1].startswith("NO VÁLIDO: pasa 2 de 8 etapas")
 
 
+@pytest.mark.heavy(reason="it judges a whole challenge for one piece of advice")
 def test_a_wrong_guess_costs_one_challenge_and_names_the_flag(laptop, run):
     code, said = run("grade", COUNTS)
     assert code == 1 and said.count("Veredicto del reto") == 1

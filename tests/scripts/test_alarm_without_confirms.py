@@ -18,6 +18,7 @@ def alarmed(own_kit):
     own_kit.node.ctl("set_disk_free_limit", "50MB")
 
 
+@pytest.mark.heavy(reason="it waits until publishers give up in an alarm")
 def test_levels_1_and_2_name_an_alarm_while_they_wait_and_when_they_give_up(alarmed, monkeypatch):
     # pika's close() returns as if these events had been sent.
     bursts = [alarmed.start(PUBLISHER, "--level", level, *USER, "--count", "50") for level in "12"]

@@ -39,6 +39,7 @@ def test_a_missing_binding_is_named_and_the_advice_mends_it(team):
     assert "✔" in team.call_ok(SETUP, "--check").stdout
 
 
+@pytest.mark.heavy(reason="it stops a queue inside a node of its own")
 def test_a_queue_that_exists_but_does_not_run_is_named(own_kit):
     own_kit.declare()
     api, path = own_kit.node.management, f"queues/{vhost_of(own_kit)}/email_queue"

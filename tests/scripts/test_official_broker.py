@@ -50,6 +50,7 @@ def test_every_queue_of_the_kit_is_accepted_and_an_event_walks_through_all(kit, 
     assert (kit.depth("email_queue"), kit.depth("dead_letter_queue")) == (1, 0)
 
 
+@pytest.mark.heavy(reason="it starts a second node for one declaration")
 def test_the_private_node_permits_that_queue_where_rabbitmq_would_not(strict_node, tmp_path):
     with new_node(tmp_path / "node", REFUSES) as node, own_vhost(node, tmp_path) as kit:
         with kit.channel() as channel:

@@ -82,6 +82,7 @@ def test_a_script_that_does_not_wait_names_the_limit_and_exits_with_69(operated,
     )
 
 
+@pytest.mark.heavy(reason="it limits the channels of a node of its own")
 @pytest.mark.only_on_rabbitmq("4.3", reason="3.10 has no channel_max_per_node")
 def test_a_consumer_waits_while_the_node_has_all_the_channels_that_it_allows(own_kit):
     node = own_kit.node
@@ -106,6 +107,7 @@ def test_a_limit_that_the_broker_could_not_look_up_is_no_wrong_vhost():
     assert refusal(error, "amqp://127.0.0.1") is None and "no pudo consultar" in describe(error)
 
 
+@pytest.mark.heavy(reason="it stops a vhost inside a node of its own")
 def test_a_vhost_that_is_down_is_named_and_waited_for(own_kit):
     """https://github.com/swirlai/swirl-search/issues/56"""
     vhost = own_kit.url.rpartition("/")[2]

@@ -17,6 +17,7 @@ from tools.system.ports import free_port
 pytestmark = pytest.mark.slow
 
 
+@pytest.mark.heavy(reason="each case raises an alarm on a node of its own")
 @pytest.mark.parametrize(
     "command, value, normal, words",
     [
