@@ -15,6 +15,7 @@ from common.exchange import DEAD_LETTER_QUEUE, retry_queue
 from ecomarket import CONSUMERS
 from terminal.problems import sentence
 from tests.support.accounts import own_user, set_password
+from tests.support.fault_proxy import Proxy
 from tests.support.kit import Kit
 from tests.support.waiting import STOP_S, wait_until
 from tools.brokers.vhosts import isolated_url
@@ -221,11 +222,14 @@ def test_a_consumer_reports_its_deleted_queue_and_continues(kit):
 def test_a_publisher_whose_exchange_is_deleted_does_not_go_on_as_if_it_was_there(
         kit, level, code, words):
     kit.declare()
-    running = publisher(kit, level, 50, "--rate", "50")
-    wait_until(lambda: running.out, "the first event", running.text)
-    with kit.channel() as channel:
+    with closing(Proxy(kit.node.port)) as proxy, kit.channel() as channel:
+        running = publisher(kit.using(url=proxy.url_for(kit.url)), level, 150, "--rate", "50")
+        wait_until(lambda: running.out, "the first event", running.text)
+        # The broker may return an event that arrives during a deletion (docs/facts.md, broker 52).
+        proxy.held = {"up"}
         channel.exchange_delete("user_events")
-    assert running.end() == code
+        proxy.held = set()
+        assert running.end() == code, running.text()
     assert words in running.text()
 
 
