@@ -70,10 +70,13 @@ def test_node_on_any(): pass
 @mark.broker
 @mark.any_broker
 def test_fault_on_any(): pass
+@mark.heavy("windows", reason="it takes seconds under Wine")
+@mark.windows(reason="it has locks")
+def test_locks(): pass
 """
 ON_ANY = "slow_on_any node_on_any fault_on_any"
 CHOSEN = {
-    "quick": "plain quick any paths",
+    "quick": "plain quick any paths locks",
     "4.3": "fault differs partition signals node_on_any fault_on_any",
     "3.13": "slow_on_any",
     "3.10": "differs",
@@ -85,7 +88,7 @@ CHOSEN = {
     "heavy-3.10": "cluster partition",
     "heavy-4.2": "quick",
     "heavy-docker": "graded",
-    "heavy-windows": "signals partition",
+    "heavy-windows": "signals partition locks",
     "long-4.3": f"quick any fault differs signals heavy cluster partition {ON_ANY}",
     "long-3.10": f"quick any fault differs cluster partition {ON_ANY}",
 }

@@ -22,7 +22,8 @@ NEED_A_REASON = {*VERSION_MARKERS, "windows", "only_on_windows", "heavy"}
 
 
 def markers_of(item) -> set[str]:
-    return {marker.name for marker in item.iter_markers()}
+    """Return the names of a test's markers. A `heavy` that names places is only for those runs."""
+    return {mark.name for mark in item.iter_markers() if not (mark.name == "heavy" and mark.args)}
 
 
 def folder_of(item) -> str:
