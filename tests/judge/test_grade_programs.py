@@ -32,7 +32,7 @@ SEEDS = int(os.environ.get("KIT_SEEDS", "1"))
 by_seed = pytest.mark.parametrize("seed", range(1, SEEDS + 1))
 
 
-@pytest.mark.heavy(reason="each is a whole grading; CI has `valid` from the kit's own consumer")
+@pytest.mark.heavy(reason="each is a whole grading, and CI grades the kit's consumer as valid")
 @by_seed
 @pytest.mark.parametrize("number", NUMBERS if SEEDS > 1 else (1, 2, 3, 5, 6, 7))
 def test_a_solution_of_the_teachers_page_passes(number, seed, mortal_node, tmp_path):

@@ -22,7 +22,7 @@ NEED_A_REASON = {*VERSION_MARKERS, "windows", "only_on_windows", "heavy"}
 
 
 def markers_of(item) -> set[str]:
-    """Return the names of a test's markers. A `heavy` that names places is only for those runs."""
+    """Return the names of a test's markers, except a `heavy` that is only for some places."""
     return {mark.name for mark in item.iter_markers() if not (mark.name == "heavy" and mark.args)}
 
 
