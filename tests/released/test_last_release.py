@@ -17,15 +17,7 @@ from tools.commands.test import SHARED_NODE
 
 # Each test that does not run, and why. Nor do the folders outside CORE_FOLDERS: they test the
 # pages, the layout, or tools/, which is offered through its commands only.
-LEFT_OUT: dict[str, str] = {
-    "tests/scripts/test_resuming.py::"
-    "test_a_confirm_removes_an_earlier_row_of_its_id_only_with_the_same_body_and_destination": (
-        "it expects the loss of a stored message with another header"
-    ),
-    "tests/scripts/test_setup_queues.py::test_it_prints_the_tree_with_depths_and_consumers": (
-        "it counts the lines, and one more says that stalled retries were not checked"
-    ),
-}
+LEFT_OUT: dict[str, str] = {}
 
 
 @pytest.mark.slow

@@ -22,6 +22,7 @@ from tests.support.releases import (
     SEVENTH,
     SIXTH,
     TENTH,
+    TWELFTH,
 )
 
 # The modules by which a release served programs of its own earlier versions. No program names them.
@@ -45,6 +46,7 @@ ACCEPTED = {
     NINTH: (),
     TENTH: (),
     ELEVENTH: (),
+    TWELFTH: (),
 }
 
 

@@ -16,7 +16,7 @@ from tests.support.pages import read
 from tests.support.paths import PACKAGES, ROOT
 
 RELEASED = ROOT / "tests" / "released"
-VERSIONS = FIRST, SECOND, THIRD, FOURTH, FIFTH, SIXTH, SEVENTH, EIGHTH, NINTH, TENTH, ELEVENTH = (
+VERSIONS = (
     "cb83851",
     "ba267de",
     "8c6b579",
@@ -28,7 +28,10 @@ VERSIONS = FIRST, SECOND, THIRD, FOURTH, FIFTH, SIXTH, SEVENTH, EIGHTH, NINTH, T
     "8dec19e",
     "4b31e9c",
     "7331dc3",
+    "729ae5a7",
 )
+FIRST, SECOND, THIRD, FOURTH, FIFTH, SIXTH = VERSIONS[:6]
+SEVENTH, EIGHTH, NINTH, TENTH, ELEVENTH, TWELFTH = VERSIONS[6:]
 VERSION = re.search(r'^version = "(.+)"$', read(ROOT / "pyproject.toml"), re.MULTILINE)[
     1
 ]  # of today
