@@ -15,7 +15,7 @@ from tests.support.docker import fake_docker
 from tests.support.nodes import port_for_broker_up
 from tests.support.paths import ROOT, copy_packages
 from tests.support.waiting import wait_until
-from tools.brokers import node_folder
+from tools.brokers import node_folder, readiness
 from tools.brokers.node import Node, NodeError, new_node
 from tools.system import processes
 from tools.system.ports import is_free
@@ -123,6 +123,48 @@ def test_a_node_whose_folder_was_deleted_is_found_and_stopped(folder, node):
     assert not processes.exists(pid) and is_free(node._ports["epmd"])
     run(folder, UP)
     run(folder, PUBLISH)
+
+
+@pytest.mark.only_on_rabbitmq("3.10", reason="later versions put the path in quotes")
+def test_a_node_in_a_second_download_stops_and_is_said_not_to_watch_its_disk(folder, port):
+    kit = folder.rename(folder.with_name("rabbitmq-en-clase-main (1)"))
+    node = Node(kit / ".state" / "broker", port, port + PORT_OFFSET)
+    run(kit, UP)
+    wait_until(lambda: "disk_free" in node.management.request("GET", "nodes")[0], "statistics")
+    warning = f"el nodo {node.name}@localhost no vigila su disco"
+    shown = run(kit, DOCTOR)
+    assert f"! {warning}" in shown and "ninguna alarma" not in shown
+    assert warning in run(kit, "kit.py smoke --timeout 120")
+    # A monitor that has failed tries again after two minutes, and hangs. This does it now.
+    node.ctl("eval", "rabbit_disk_monitor ! try_enable.")
+    assert "matado" not in run(kit, DOWN) and node.pid is None
+
+
+@pytest.mark.heavy("3.10", "3.13", reason="it starts a node of each version")
+@pytest.mark.also_on_rabbitmq("3.10", "3.13", reason="each hands the path to a shell")
+def test_a_node_starts_in_a_folder_with_an_apostrophe(server, tmp_path):
+    with new_node(tmp_path / "Sant'Anna" / "node") as node:
+        wait_until(lambda: "disk_free" in node.management.request("GET", "nodes")[0], "statistics")
+        assert readiness.find_unwatched_disks(node.management.request("GET", "nodes"))
+
+
+@pytest.mark.parametrize(
+    "name, on_3_10, later",
+    [
+        ("kit", False, False),
+        ("mi código [2]", False, False),
+        ("C#", False, False),
+        ("kit (1)", True, False),
+        ("Redes & Sistemas", True, False),
+        ("taller #4", True, False),
+        ("$HOME", True, False),
+        ("Sant'Anna", True, True),
+    ],
+)
+def test_the_disk_monitor_is_turned_off_only_where_the_name_needs_it(name, on_3_10, later):
+    folder = Path("/home/ana", name, ".state", "broker")
+    assert node_folder.breaks_disk_monitor(folder, lambda: "3.10.8\n") == on_3_10
+    assert node_folder.breaks_disk_monitor(folder, lambda: "3.13.7\n") == later
 
 
 @pytest.mark.parametrize("name", ["año", "课"])

@@ -20,6 +20,19 @@ def test_a_node_that_does_not_answer_rabbitmqctl_is_an_error_of_the_kit(shared_n
         shared_node.ctl("status", timeout=0.01)
 
 
+@pytest.mark.not_on_windows("it has no SIGTERM")
+def test_a_node_that_does_not_stop_is_killed_and_keeps_its_messages(own_kit, monkeypatch, capsys):
+    own_kit.declare()
+    own_kit.publish_event()
+    own_kit.node.ctl("eval", "os:set_signal(sigterm, ignore).")
+    monkeypatch.setattr(node, "STOP_TIMEOUT_S", 5)
+    own_kit.node.stop()
+    assert own_kit.node.pid is None and "ha matado su proceso" in capsys.readouterr().out
+    monkeypatch.undo()
+    own_kit.node.start()
+    own_kit.wait_for_depth("email_queue", 1)
+
+
 @pytest.mark.parametrize(
     "port, use",
     [

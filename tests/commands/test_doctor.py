@@ -47,6 +47,11 @@ def test_a_working_setup_exits_with_0(kit):
     assert f"RabbitMQ {kit.node.management.request('GET', 'overview')['rabbitmq_version']}" in shown
 
 
+def test_a_broker_that_watches_its_disk_gets_a_plain_tick(kit):
+    wait_until(lambda: "disk_free" in kit.node.management.request("GET", "nodes")[0], "statistics")
+    assert f"✔ {readiness.NO_ALARM}\n" in run_doctor(kit.with_api(), 0)
+
+
 def test_a_teams_queues_fail_no_check_and_stay_as_they_are(kit):
     """Its billing_queue gets a warning once the broker has counted that it has no consumer."""
     with beside_a_team(kit) as team:
@@ -57,6 +62,7 @@ def test_what_could_not_be_checked_is_said_and_nothing_is_created(kit):
     before = definitions(kit)
     shown = run_doctor(kit, 0)
     assert "? no se han comprobado los enlaces, las políticas" in shown
+    assert "no se ha comprobado si vigila su disco" in shown
     assert "Todo listo" not in shown
     assert definitions(kit) == before
 

@@ -23,14 +23,19 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
-from terminal import config
+from terminal import config, console
 from terminal.cli import EXIT_NO_BROKER
 from terminal.config import ROOT, KitError
 from terminal.management import ManagementClient
 from terminal.urls import BrokerUrl
 from tools.brokers import epmd, known_logins, portable
 from tools.brokers.install import find_server
-from tools.brokers.node_folder import erlang_cookie_folder, find_previous_location, runtime_folder
+from tools.brokers.node_folder import (
+    breaks_disk_monitor,
+    erlang_cookie_folder,
+    find_previous_location,
+    runtime_folder,
+)
 from tools.brokers.probes import answers_amqp
 from tools.system import processes
 from tools.system.files import read_or_empty
@@ -261,12 +266,25 @@ class Node:
         self._wait_for_exit()
 
     def stop(self) -> None:
-        """Shut the node down cleanly: it closes its connections and writes its data."""
+        """Shut the node down cleanly: it closes its connections and writes its data.
+
+        If it has not exited in time, kill it and say so."""
         self.thaw()
-        if self.pid is None or WINDOWS:
+        if self.pid is None:
             self.ctl("stop")
+        elif WINDOWS:
+            with suppress(NodeError):  # The command waits for the node, which may never stop.
+                self.ctl("stop")
         else:
             os.kill(self.pid, signal.SIGTERM)
+        if not wait_until(lambda: self.pid is None, STOP_TIMEOUT_S) and self.running:
+            self.kill()
+            console.print_line(
+                f"El nodo privado de RabbitMQ no se paró en {STOP_TIMEOUT_S} s, así que el kit ha"
+                " matado su proceso. Sus colas durables conservan los mensajes persistentes que"
+                f" había confirmado (log: {self.folder / 'broker.log'}).",
+                "warn",
+            )
         self._wait_for_exit()
 
     def freeze(self) -> None:
@@ -387,21 +405,21 @@ class Node:
     def _spawn(self) -> subprocess.Popen:
         server = _server()
         is_kept = self.folder == LOCAL_NODE.resolve()
-        self._write_configuration()
         with suppress(OSError):  # Erlang rejects a cookie that others can read, as after a copy
             (self.folder / ".erlang.cookie").chmod(0o600)
+        self._write_configuration()
         self._log_offset = len(self.log())
         processes.raise_open_file_limit(MAX_OPEN_FILES)  # the node inherits it
         environment = self._environment() | {"ERL_AFLAGS": " ".join(self._flags_before_boot())}
         (self.folder / "data").mkdir(exist_ok=True)
         self._started_in_file.write_text(str(self.folder), encoding="utf-8")
-        with open(self.folder / "console.log", "wb") as console:
+        with open(self.folder / "console.log", "wb") as output:
             process = subprocess.Popen(
                 command_line([str(server)]),
                 env=environment,
                 cwd=self.folder,
                 stdin=subprocess.DEVNULL,
-                stdout=console,
+                stdout=output,
                 stderr=subprocess.STDOUT,
                 **processes.new_process_group_options(outlives_terminal=is_kept),
             )
@@ -431,6 +449,8 @@ class Node:
         }
         if not self._is_stock:
             advanced["permit_deprecated_features"] = TRANSIENT_QUEUES
+        if breaks_disk_monitor(self.folder, lambda: self.ctl("version")):
+            advanced["disk_monitor_failure_retries"] = "0"  # The monitor then never starts.
         terms = ", ".join(f"{{{name}, {value}}}" for name, value in advanced.items())
         (self.folder / "advanced.config").write_text(f"[{{rabbit, [{terms}]}}].\n", "utf-8")
         if not WINDOWS:

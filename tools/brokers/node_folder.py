@@ -8,6 +8,7 @@ import os
 import re
 import sys
 import tempfile
+from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 
@@ -16,6 +17,8 @@ from terminal.config import KitError
 GROUP_AND_OTHER_BITS = 0o077
 # Erlang writes a path as text or, if it has unusual characters, as a list of their numbers.
 DATA_DIR_PATTERN = re.compile(r'\bdata_dir =>\s*(?:"(.+)"|\[([\d,\s]+)\])')
+SHELL_SYNTAX = re.compile(r"""[\n'"`$&;<>|()\\]| #""")
+UNQUOTED_VERSIONS = re.compile(r"^3\.(9|10)\.", re.MULTILINE)
 
 
 def runtime_folder(folder: Path) -> Path:
@@ -47,6 +50,17 @@ def _supports_file_permissions(folder: Path) -> bool:
     """
     with tempfile.NamedTemporaryFile(dir=folder) as trial:
         return not os.stat(trial.name).st_mode & GROUP_AND_OTHER_BITS
+
+
+def breaks_disk_monitor(folder: Path, ask_version: Callable[[], str]) -> bool:
+    """Return whether RabbitMQ's disk monitor would run a part of this path as shell code.
+
+    The monitor passes the path to a shell: without quotes up to 3.10, and in single quotes since
+    then (docs/facts.md, broker 53). Asking for the version takes a second, so that comes last.
+    """
+    if os.name == "nt" or not SHELL_SYNTAX.search(str(folder)):
+        return False
+    return "'" in str(folder) or bool(UNQUOTED_VERSIONS.search(ask_version()))
 
 
 def find_previous_location(folder: Path) -> Path | None:

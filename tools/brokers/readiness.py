@@ -3,6 +3,7 @@
 import uuid
 from contextlib import suppress
 from functools import partial
+from typing import Any
 
 from pika.exceptions import ChannelClosedByBroker
 from pika.spec import Connection as Alarm
@@ -11,11 +12,12 @@ from common import exchange
 from common._pika_patches import closing_reason
 from common._waiting import breakable
 from common.connection import CLOSE_TIMEOUT_S, LOST, Connection, connect, open_connection
-from queue_admin.findings import FAILED, NOT_CHECKED, OK, Finding
-from queue_admin.inspection import ACCESS_REFUSED, NOT_FOUND, Inspection, ask
+from queue_admin.findings import FAILED, NOT_CHECKED, OK, WARNING, Finding
+from queue_admin.inspection import ACCESS_REFUSED, API_ERRORS, NOT_FOUND, Inspection, ask
 from terminal._safe_deletion import delete_queues
 from terminal.class_vhost import at_home, in_class
 from terminal.config import KitError, Settings
+from terminal.management import ManagementClient
 from terminal.problems import sentence
 from tools.system.wait import wait_until
 
@@ -25,6 +27,11 @@ ALARMS = {
     "memory": ("memoria", "Libera memoria en el broker, o sube vm_memory_high_watermark."),
     "disk": ("disco", "Libera espacio en el disco del broker, o baja disk_free_limit."),
 }
+NO_ALARM = "el broker no tiene ninguna alarma de memoria ni de disco"
+WATCH_THE_DISK = (
+    "Funciona, pero no avisará si el disco se llena. Suele deberse a un espacio, un acento, un"
+    " paréntesis o un apóstrofo en la ruta de sus datos."
+)
 NO_CONFLICT = "ninguna cola del broker choca con estos ajustes"
 HOW_TO_DECLARE = (  # The broker tells only the program that it refuses.
     "Si tu programa recibe un 406 al declarar {exchange}, decláralo como el kit: {kind}, durable"
@@ -55,9 +62,32 @@ def check_alarm(settings: Settings, url: str) -> Finding:
     if blocked := next((answer for answer in answers if isinstance(answer, Alarm.Blocked)), None):
         return diagnose_alarm(str(blocked.reason))
     if answers:
-        return Finding(OK, "", "el broker no tiene ninguna alarma de memoria ni de disco")
+        return _report_no_alarm(ManagementClient.for_settings(settings, url))
     detail = "el broker no contesta a un mensaje de prueba"
     return Finding(FAILED, "timeout", detail, "Mira por qué con python kit.py smoke.")
+
+
+def _report_no_alarm(client: ManagementClient) -> Finding:
+    """A node that does not watch its disk never has a disk alarm, so ask the API whether it does."""
+    with suppress(*API_ERRORS):
+        nodes = client.request("GET", "nodes")
+        if unwatched := find_unwatched_disks(nodes):
+            return unwatched[0]
+        if all(node["disk_free"] for node in nodes):
+            return Finding(OK, "", NO_ALARM)
+    return Finding(OK, "", f"{NO_ALARM}; no se ha comprobado si vigila su disco")
+
+
+def find_unwatched_disks(nodes: list[dict[str, Any]]) -> list[Finding]:
+    """Return a warning for each node of the API's list whose disk monitor does not work.
+
+    Such a node reports no free space, and yet no alarm (docs/facts.md, broker 53). A node that
+    reports no memory use either has no statistics yet."""
+    return [
+        Finding(WARNING, "disk", f"el nodo {node['name']} no vigila su disco", WATCH_THE_DISK)
+        for node in nodes
+        if node.get("mem_used") and not node.get("disk_free") and not node.get("disk_free_alarm")
+    ]
 
 
 def diagnose_alarm(reason: str) -> Finding:

@@ -256,7 +256,7 @@ class SmokeTest:
                 yield StepResult(name, title, finding, ms_since(started_at))
 
     def _check_nodes(self, own_queues: list[str]) -> list[Finding]:
-        """Return a finding for each node that is down. Raises one of API_ERRORS.
+        """Return what is wrong with the nodes. Raises one of API_ERRORS.
 
         Call it while the test's queues exist. The API shows them only if it belongs to this
         broker, and their replicas tell which nodes are up."""

@@ -7,14 +7,19 @@ from common import exchange
 from queue_admin.findings import FAILED, NOT_CHECKED, Finding
 from terminal.config import Settings
 from terminal.management import ManagementClient, segment
+from tools.brokers.readiness import find_unwatched_disks
 
 UNAUTHORIZED = 401
 
 
 def check_nodes(client: ManagementClient, vhost: str) -> list[Finding]:
-    """Return a finding for each node that is down. Raises one of API_ERRORS."""
+    """Return a finding for each node that is down, or does not watch its disk.
+
+    Raises one of API_ERRORS."""
+    nodes = []
     try:
-        down = {node["name"] for node in client.request("GET", "nodes") if not node["running"]}
+        nodes = client.request("GET", "nodes")
+        down = {node["name"] for node in nodes if not node["running"]}
     except HTTPError as error:
         if error.code != UNAUTHORIZED:
             raise
@@ -33,7 +38,7 @@ def check_nodes(client: ManagementClient, vhost: str) -> list[Finding]:
             "Arráncalo: si cae la mayoría de los nodos, las colas quorum dejan de funcionar.",
         )
         for name in sorted(down)
-    ]
+    ] + find_unwatched_disks(nodes)
 
 
 def check_permissions(client: ManagementClient, vhost: str, settings: Settings) -> list[Finding]:
