@@ -22,6 +22,7 @@ from common.connection import parameters
 from ecomarket import events
 from tools.brokers.sync_channel import Refused, SyncChannel
 from tools.judge import submission
+from tools.judge._no_proxy import no_proxy_variables
 from tools.judge.effects import EffectsReader
 from tools.judge.fake_service import FakeService
 from tools.judge.history import POINTS_PER_EVENT, BindingChanged, ScenarioEvent
@@ -85,14 +86,15 @@ class Harness:
         self.record = self.recorder.record
         self.service = FakeService(self.recorder.on_service_call, MAX_CALLS)
         self.proxy = sandbox.open_proxy(self.recorder)
+        folder = file.resolve().parent if file else Path.cwd()
         environment = {
             "RABBITMQ_URL": sandbox.program_url(self.proxy.port),
             "SERVICE_URL": self.service.url,
             "COUNT": str(EVENTS_TO_PUBLISH),
             **SETTINGS,
+            **no_proxy_variables(folder),
             **effects.environment,
         }
-        folder = Path.cwd()
         if file:
             command, folder = submission.prepare_working_copy(command, file, work, environment)
         self.program = ProgramUnderTest(
