@@ -2,6 +2,7 @@
 
 import os
 import shutil
+import socket
 import subprocess
 import sys
 import tracemalloc
@@ -10,8 +11,9 @@ import pytest
 
 from tests.support.grading import judged
 from tests.support.running import Running
-from tests.support.student_programs import NUMBERS, changed, solution, starter
+from tests.support.student_programs import NUMBERS, changed, solution, stage_solution, starter
 from tools.judge import batch, submission
+from tools.judge._no_proxy import no_proxy_variables
 from tools.judge.grading import grade
 from tools.system.ports import free_port
 
@@ -27,6 +29,86 @@ def test_a_program_finds_the_file_beside_it_and_leaves_none_there(shared_node, t
     text += 'open(__file__ + ".db", "w")\n' + solution(4)
     assert judged(shared_node, text, 4, tmp_path).verdict == "valid"
     assert sorted(os.listdir(tmp_path)) == ["datos", "program.py"]
+
+
+def test_a_right_program_is_valid_behind_a_proxy(shared_node, tmp_path, monkeypatch):
+    with socket.socket() as proxy:
+        proxy.bind(("127.0.0.1", 0))  # It does not listen, so it refuses every call.
+        monkeypatch.setenv("http_proxy", f"http://127.0.0.1:{proxy.getsockname()[1]}")
+        monkeypatch.setenv("no_proxy", "campus.example")
+        monkeypatch.delenv("NO_PROXY", raising=False)
+        (tmp_path / ".env").write_text("no_proxy=aula.example\n")
+        text = "import dotenv; dotenv.load_dotenv(override=True)\n" + solution(3)
+        result = judged(shared_node, text, 3, tmp_path)
+    assert result.verdict == "valid", repr(result)
+
+
+@pytest.mark.parametrize(
+    "environment, dotenv, hosts",
+    [
+        ({}, "", "127.0.0.1,localhost"),
+        ({"no_proxy": "a.example,.b.example"}, "", "a.example,.b.example,127.0.0.1,localhost"),
+        ({"NO_PROXY": "a.example"}, "", "a.example,127.0.0.1,localhost"),
+        (
+            {"no_proxy": "a.example"},
+            "NO_PROXY=b.example",
+            "a.example,b.example,127.0.0.1,localhost",
+        ),
+        ({"no_proxy": "*"}, "", "*"),
+    ],
+)
+def test_the_students_own_hosts_stay_away_from_the_proxy(
+    environment, dotenv, hosts, tmp_path, monkeypatch
+):
+    monkeypatch.setattr(os, "environ", environment)
+    (tmp_path / ".env").write_text(dotenv)
+    assert no_proxy_variables(tmp_path) == {"no_proxy": hosts, "NO_PROXY": hosts}
+
+
+@pytest.mark.parametrize(
+    "name, text",
+    [("reto1.py", solution(1)), ("eva.py", stage_solution(8))],
+    ids=["challenge", "stages"],
+)
+def test_another_students_file_that_hides_a_module_is_named(shared_node, tmp_path, name, text):
+    for file in name, "queue.py":
+        (tmp_path / file).write_text(text, encoding="utf-8")
+    [job] = [job for job in batch.find_jobs(tmp_path, None) if job.file.name == name]
+    result = batch.run_job(shared_node, job, seed=1)
+    assert result.verdict == "unknown" and "queue.py" in result.reason
+    assert "queue.py" in batch.summarize_result(result)
+
+
+@pytest.mark.parametrize(
+    "text, verdict",
+    [(solution(4), "valid"), (starter(4).read_text("utf-8"), "invalid")],
+    ids=["right", "wrong"],
+)
+def test_a_students_own_module_with_a_name_of_python_changes_no_verdict(
+    shared_node, tmp_path, text, verdict
+):
+    (tmp_path / "statistics.py").write_text("POINTS = 100\n")
+    result = judged(shared_node, f"from statistics import POINTS\n{text}", 4, tmp_path)
+    assert result.verdict == verdict, repr(result)
+    assert ("statistics.py" in batch.summarize_result(result)) == (verdict == "invalid")
+
+
+@pytest.mark.parametrize(
+    "program, beside, is_named",
+    [
+        ("reto1.py", "pika.py", True),
+        ("reto1.py", "json/__init__.py", True),
+        ("reto1.py", "json/notas.txt", False),
+        ("reto1.py", "ayuda.py", False),
+        ("reto1.py", "ana/queue.py", False),
+        ("reto1.py", "sys.py", False),
+        ("consumer.js", "queue.py", False),
+    ],
+)
+def test_only_a_file_that_python_would_import_is_named(tmp_path, program, beside, is_named):
+    (tmp_path / beside).parent.mkdir(exist_ok=True)
+    (tmp_path / beside).touch()
+    assert bool(submission.explain_namesakes(tmp_path / program)) == is_named
 
 
 def test_a_retry_queue_left_by_a_run_by_hand_is_neither_used_nor_deleted(kit, tmp_path):

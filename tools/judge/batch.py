@@ -115,6 +115,8 @@ def _grade_by_stages(broker: DisposableBroker | str, job: GradingJob, seed: int)
         verdict = "invalid" if stages.failure else "unknown"
     elif not stages.passed and job.course:
         verdict = "ungraded"  # It may be a module that the project's consumers share.
+    elif not stages.passed and submission.explain_namesakes(job.file):
+        verdict = "unknown"  # Another student's file may have kept it from starting.
     shown = stages.failure and stages.failure.evidence
     evidence = FailureEvidence(body=shown.body if shown else "")
     return ChallengeResult(0, seed, verdict, reason=reason, evidence=evidence, stages=stages)
@@ -123,7 +125,7 @@ def _grade_by_stages(broker: DisposableBroker | str, job: GradingJob, seed: int)
 def summarize_result(result: ChallengeResult) -> str:
     """Explain the verdict in one sentence, with the program's last line of output if it helps."""
     first = next(iter(result.broken.values()), None)
-    sentence = first.detail if first else result.reason
+    sentence = "; ".join(filter(None, (first and first.detail, result.reason)))
     lines = [line.strip() for line in result.evidence.output if line.strip()]
     if lines:
         sentence += f" (lo último que imprimió: «{console.clean(lines[-1])}»)"

@@ -9,7 +9,7 @@ from pika.exceptions import AMQPChannelError, AMQPError
 from common.exchange import topology
 from terminal.problems import describe
 from tools.brokers.node import NodeError
-from tools.judge import address
+from tools.judge import address, submission
 from tools.judge._driver import collect_evidence, end_program_and_explain_error, open_harness
 from tools.judge.challenges import (
     CHALLENGES,
@@ -77,10 +77,13 @@ def grade(
             page_file=page_file,
             page_title=f"No se cumple «{RULES[first.rule]}»: {first.detail}" if first else "",
         )
+    verdict = _decide_verdict(cause, broken)
+    if verdict != "valid" and (namesakes := submission.explain_namesakes(file)):
+        reason = f"{reason}; {namesakes}" if reason else namesakes
     return ChallengeResult(
         number,
         seed,
-        _decide_verdict(cause, broken),
+        verdict,
         cause,
         reason,
         rules={rule: None if result is None else result is True for rule, result in rules.items()},

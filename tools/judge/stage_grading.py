@@ -166,6 +166,8 @@ class StageJudge:
             reason += f": {address.URL_ADVICE}"
         elif not harness.proxy.accepted and "AMQPConnectionError" in harness.program.output_tail:
             reason += f", porque no buscó el broker del juez: {address.URL_ADVICE}"
+        if namesakes := submission.explain_namesakes(self.file):
+            reason += f"; {namesakes}"
         return StageFailure(number, broken.rule, reason, evidence)
 
 
