@@ -20,6 +20,7 @@ from tools.system.ports import free_port
 STEP = re.compile(
     r"^Terminal (?P<stop>\d): (?P<keys>Ctrl-C(?:, Ctrl-C)?)\.$"
     r"|^Terminal (?P<terminal>\d):$"
+    r"|^RETRY_DELAYS=(?P<delays>\S+)$"
     r"|^```(?P<language>bash|text|diff)\n(?P<body>.*?)^```$",
     re.MULTILINE | re.DOTALL,
 )
@@ -127,6 +128,8 @@ class Lab:
                 terminal.press(step["keys"])
             elif step["terminal"]:
                 terminal = self.terminals[step["terminal"]]
+            elif step["delays"]:  # The reader adds this line to .env.
+                self.kit = self.kit.using(delays=step["delays"])
             elif step["language"] == "diff":
                 apply_diff(self.root, step["body"])
             elif step["language"] == "bash":
