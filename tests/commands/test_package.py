@@ -173,7 +173,6 @@ def test_every_way_to_hand_over_the_kit_gives_the_same_wheel(
 # ---------------------------------------------------------------- the command
 
 
-@pytest.mark.heavy(reason="it installs the wheel, and plays the demo again")
 @pytest.mark.any_broker
 def test_the_five_minute_demo_runs_from_the_wheel_alone_without_pytest(
     wheel, kit, tmp_path, monkeypatch

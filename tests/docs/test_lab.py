@@ -13,6 +13,7 @@ from pathlib import Path
 import pytest
 
 from ecomarket import CONSUMERS
+from terminal.config import DEFAULTS
 from tests.faults.account import count_done
 from tests.support.lab import (
     STEP,
@@ -86,15 +87,24 @@ def with_management(kit, page: Path):
     )
 
 
+def clean_up_of(readme: Path) -> list[str]:
+    """Return the scripts of the paragraph that ends the demos, each with its arguments."""
+    [paragraph] = [text for text in read(readme).split("\n\n") if "--discard --error" in text]
+    return re.findall(r"`python (?!kit\.py)(.+?)`", paragraph)
+
+
 @pytest.mark.quick  # whoever runs the README's test command is about to play its demos
 def test_the_readme_shows_what_the_scripts_print(kit, record):
-    lab = Lab(with_management(kit, README), record)
+    kit = kit.with_api().using(delays=DEFAULTS["RETRY_DELAYS"])
+    lab = Lab(kit, record)
     play(lab, README, DEMOS, chosen=lambda part: "\nTerminal 1:\n" in part)
     assert len(lab.recorded) > 5 and kit.report("email_consumer_simple.py") == {"emails": 1}
     assert kit.report("loyalty_consumer_simple.py") == {"accounts": 1, "points": 100}
+    for command in clean_up_of(README):
+        kit.run_ok(*command.split())
+    kit.run_ok("setup_queues.py", "--check")
 
 
-@pytest.mark.heavy(reason="it runs all experiments of the laboratory")
 def test_the_lab_page_shows_what_the_scripts_print(own_kit, smtp_python, tmp_path, record):
     with MailServer(smtp_python, tmp_path / "mail") as mail:
         lab = Lab(with_management(own_kit, LAB), record, mail)
@@ -102,7 +112,6 @@ def test_the_lab_page_shows_what_the_scripts_print(own_kit, smtp_python, tmp_pat
     assert len(lab.recorded) > 20
 
 
-@pytest.mark.heavy(reason="it runs the remaining experiment of the laboratory")
 @pytest.mark.only_on_rabbitmq("4.3", reason="older quorum queues have no delayed retries")
 def test_the_lab_page_shows_the_delayed_retries_of_rabbitmq_4_3(own_kit, record):
     if [int(number) for number in own_kit.node.ctl("version").split(".")] < [4, 3]:
@@ -156,7 +165,6 @@ def workshop_in(kit, folder: Path, record: bool) -> Lab:
     return Lab(kit, record, root=folder)
 
 
-@pytest.mark.heavy(reason="it plays the whole workshop beside a board, on its own node")
 @pytest.mark.any_broker
 def test_the_workshop_page_works_as_described(own_kit, tmp_path, record):
     def has_every_effect() -> bool:
@@ -199,6 +207,7 @@ def test_both_readmes_have_the_same_steps():
         [step[0] for step in STEP.finditer(read(path))] for path in (README, ENGLISH_README)
     )
     assert english == spanish
+    assert clean_up_of(ENGLISH_README) == clean_up_of(README)
 
 
 def test_the_pages_test_of_a_handler_passes_without_a_broker_and_can_fail(monkeypatch):
