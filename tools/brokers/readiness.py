@@ -68,7 +68,7 @@ def check_alarm(settings: Settings, url: str) -> Finding:
 
 
 def _report_no_alarm(client: ManagementClient) -> Finding:
-    """A node that does not watch its disk never has a disk alarm, so ask the API whether it does."""
+    """Ask the API whether the nodes watch their disks. One that does not has no disk alarm."""
     with suppress(*API_ERRORS):
         nodes = client.request("GET", "nodes")
         if unwatched := find_unwatched_disks(nodes):

@@ -125,7 +125,7 @@ def _grade_by_stages(broker: DisposableBroker | str, job: GradingJob, seed: int)
 def summarize_result(result: ChallengeResult) -> str:
     """Explain the verdict in one sentence, with the program's last line of output if it helps."""
     first = next(iter(result.broken.values()), None)
-    sentence = "; ".join(filter(None, (first and first.detail, result.reason)))
+    sentence = "; ".join(filter(None, (first.detail if first else "", result.reason)))
     lines = [line.strip() for line in result.evidence.output if line.strip()]
     if lines:
         sentence += f" (lo último que imprimió: «{console.clean(lines[-1])}»)"
