@@ -30,16 +30,14 @@ pytestmark = pytest.mark.faults
 
 SEEDS = int(os.environ.get("KIT_SEEDS", "1"))
 by_seed = pytest.mark.parametrize("seed", range(1, SEEDS + 1))
-JUDGED_ELSEWHERE = pytest.mark.heavy(reason="another test of CI has a right program for it")
+JUDGED_ELSEWHERE = [
+    pytest.param(number, marks=pytest.mark.heavy(reason="another test of CI grades this solution"))
+    for number in (1, 2, 3)
+]
 
 
 @by_seed
-@pytest.mark.parametrize(
-    "number",
-    NUMBERS
-    if SEEDS > 1
-    else (*(pytest.param(n, marks=JUDGED_ELSEWHERE) for n in (1, 2, 3)), 5, 6, 7),
-)
+@pytest.mark.parametrize("number", NUMBERS if SEEDS > 1 else (*JUDGED_ELSEWHERE, 5, 6, 7))
 def test_a_solution_of_the_teachers_page_passes(number, seed, mortal_node, tmp_path):
     mortal_node.start()
     result = judged(mortal_node, solution(number), number, tmp_path, seed)
