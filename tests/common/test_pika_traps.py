@@ -172,6 +172,7 @@ def impatient(own_kit):
 
 
 @pytest.mark.also_on_rabbitmq("3.10", reason="3.10 closes the channel instead of cancelling")
+@pytest.mark.heavy("3.10", reason="it waits for the timeout again")
 def test_an_event_that_takes_longer_than_the_consumer_timeout_is_done_once(own_kit, impatient):
     """3.10 closes the channel, 4.3 cancels the consumer; pika tells neither to who waits."""
     own_kit.declare()

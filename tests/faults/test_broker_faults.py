@@ -40,6 +40,7 @@ def test_a_broker_killed_twice_during_publishing_loses_nothing(scene):
 
 
 @pytest.mark.also_on_rabbitmq("3.10", reason="each version recovers its queues in its own way")
+@pytest.mark.heavy("3.10", reason="CI kills that version in the test above")
 def test_a_broker_killed_with_full_queues_and_during_consumption_loses_nothing(scene):
     scene.publish_all(1500)
     assert scene.publish_failing("slow", 1, "--seconds", "10").end() == 0

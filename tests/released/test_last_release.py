@@ -20,6 +20,7 @@ from tools.commands.test import SHARED_NODE
 LEFT_OUT: dict[str, str] = {}
 
 
+@pytest.mark.heavy(reason="it repeats tests of which CI runs today's version")
 @pytest.mark.slow
 @pytest.mark.any_broker
 @pytest.mark.parametrize("folder", sorted(CORE_FOLDERS))

@@ -141,6 +141,7 @@ class Comparison:
 
 @pytest.mark.slow
 @pytest.mark.also_on_rabbitmq("3.10", reason="the model has to agree with each version")
+@pytest.mark.heavy("3.10", reason="it repeats many generated topologies")
 def test_the_model_routes_as_the_broker_does_or_says_that_it_does_not_know(kit):
     tally = Counter()
     for seed in range(SEEDS):
