@@ -23,7 +23,7 @@ def numbers(version: str) -> list[int]:
 
 def test_the_version_is_above_that_of_every_recorded_release():
     """Otherwise `pip install -U` installs nothing."""
-    assert {folder.name for folder in RELEASED.glob("[0-9a-f]" * 7)} == set(VERSIONS)
+    assert {folder.name for folder in RELEASED.glob("[0-9a-f]" * 7 + "*")} == set(VERSIONS)
     for release in VERSIONS:
         recorded = json.loads(read(RELEASED / release / "release.json"))["version"]
         assert numbers(VERSION) > numbers(recorded or "0"), release
