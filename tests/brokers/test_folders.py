@@ -14,6 +14,7 @@ from terminal.management import PORT_OFFSET
 from tests.support.docker import fake_docker
 from tests.support.nodes import port_for_broker_up
 from tests.support.paths import ROOT, copy_packages
+from tests.support.smoke import wait_for_statistics
 from tests.support.waiting import wait_until
 from tools.brokers import node_folder, readiness
 from tools.brokers.node import Node, NodeError, new_node
@@ -130,7 +131,7 @@ def test_a_node_in_a_second_download_stops_and_is_said_not_to_watch_its_disk(fol
     kit = folder.rename(folder.with_name("rabbitmq-en-clase-main (1)"))
     node = Node(kit / ".state" / "broker", port, port + PORT_OFFSET)
     run(kit, UP)
-    wait_until(lambda: "disk_free" in node.management.request("GET", "nodes")[0], "statistics")
+    wait_for_statistics(node)
     warning = f"el nodo {node.name}@localhost no vigila su disco"
     shown = run(kit, DOCTOR)
     assert f"! {warning}" in shown and "ninguna alarma" not in shown
@@ -144,8 +145,9 @@ def test_a_node_in_a_second_download_stops_and_is_said_not_to_watch_its_disk(fol
 @pytest.mark.also_on_rabbitmq("3.10", "3.13", reason="each hands the path to a shell")
 def test_a_node_starts_in_a_folder_with_an_apostrophe(server, tmp_path):
     with new_node(tmp_path / "Sant'Anna" / "node") as node:
-        wait_until(lambda: "disk_free" in node.management.request("GET", "nodes")[0], "statistics")
-        assert readiness.find_unwatched_disks(node.management.request("GET", "nodes"))
+        wait_for_statistics(node)
+        [finding] = readiness.check_disk_monitors(node.management.request("GET", "nodes"))
+        assert finding.status == "warning"
 
 
 @pytest.mark.parametrize(

@@ -12,7 +12,7 @@ from terminal import cli
 from tests.support.docker import WITHOUT_COMPOSE, fake_docker
 from tests.support.kit import Kit
 from tests.support.paths import ROOT, copy_packages
-from tests.support.smoke import beside_a_team, definitions
+from tests.support.smoke import beside_a_team, definitions, wait_for_statistics
 from tests.support.users import ordinary_user
 from tests.support.waiting import wait_until
 from tools.brokers import readiness
@@ -41,15 +41,17 @@ def offline_kit(tmp_path):
 
 def test_a_working_setup_exits_with_0(kit):
     kit.declare()
+    wait_for_statistics(kit.node)
     shown = run_doctor(kit.with_api(), 0)
-    assert "✘" not in shown
+    assert "✘" not in shown and f"✔ {readiness.NO_ALARM}\n" in shown
     assert "admite el usuario y la contraseña" in shown and "Todo listo" in shown
     assert f"RabbitMQ {kit.node.management.request('GET', 'overview')['rabbitmq_version']}" in shown
 
 
-def test_a_broker_that_watches_its_disk_gets_a_plain_tick(kit):
-    wait_until(lambda: "disk_free" in kit.node.management.request("GET", "nodes")[0], "statistics")
-    assert f"✔ {readiness.NO_ALARM}\n" in run_doctor(kit.with_api(), 0)
+def test_a_node_without_statistics_is_not_said_to_watch_its_disk():
+    just_started = {"name": "a", "running": True}
+    [finding] = readiness.check_disk_monitors([just_started, {"name": "b", "running": False}])
+    assert finding.status == "not_checked" and "el nodo a " in finding.detail
 
 
 def test_a_teams_queues_fail_no_check_and_stay_as_they_are(kit):

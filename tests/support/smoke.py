@@ -79,6 +79,14 @@ def definitions(kit) -> set[tuple]:
     }
 
 
+def wait_for_statistics(node) -> None:
+    """For some seconds after its start, the API does not say whether a node watches its disk."""
+    wait_until(
+        lambda: all(each.get("mem_used") for each in node.management.request("GET", "nodes")),
+        "the statistics of the nodes",
+    )
+
+
 @contextmanager
 def beside_a_team(kit):
     """Give the vhost the kit's queues and a stranger's, each with one event that must stay."""
@@ -88,6 +96,7 @@ def beside_a_team(kit):
         channel.queue_bind("billing_queue", "user_events", "")
     event = kit.publish_event()
     before = definitions(kit)
+    wait_for_statistics(kit.node)
     yield kit.with_api()
     wait_until(
         lambda: definitions(kit) == before,

@@ -3,6 +3,7 @@
 import uuid
 from contextlib import suppress
 from functools import partial
+from operator import itemgetter
 from typing import Any
 
 from pika.exceptions import ChannelClosedByBroker
@@ -29,9 +30,10 @@ ALARMS = {
 }
 NO_ALARM = "el broker no tiene ninguna alarma de memoria ni de disco"
 WATCH_THE_DISK = (
-    "Funciona, pero no avisará si el disco se llena. Suele deberse a un espacio, un acento, un"
-    " paréntesis o un apóstrofo en la ruta de sus datos."
+    "Funciona, pero no avisará si el disco se llena: vigílalo tú. Suele deberse a"
+    " un espacio, un acento, un paréntesis o un apóstrofo en la ruta de sus datos."
 )
+WAIT_FOR_STATISTICS = "Si acaba de arrancar, repite el comando en unos segundos."
 NO_CONFLICT = "ninguna cola del broker choca con estos ajustes"
 HOW_TO_DECLARE = (  # The broker tells only the program that it refuses.
     "Si tu programa recibe un 406 al declarar {exchange}, decláralo como el kit: {kind}, durable"
@@ -69,25 +71,26 @@ def check_alarm(settings: Settings, url: str) -> Finding:
 
 def _report_no_alarm(client: ManagementClient) -> Finding:
     """Ask the API whether the nodes watch their disks. One that does not has no disk alarm."""
-    with suppress(*API_ERRORS):
-        nodes = client.request("GET", "nodes")
-        if unwatched := find_unwatched_disks(nodes):
-            return unwatched[0]
-        if all(node["disk_free"] for node in nodes):
-            return Finding(OK, "", NO_ALARM)
-    return Finding(OK, "", f"{NO_ALARM}; no se ha comprobado si vigila su disco")
+    try:
+        findings = check_disk_monitors(client.request("GET", "nodes"))
+    except API_ERRORS:  # A student's account, for example, may not list the nodes.
+        return Finding(OK, "", f"{NO_ALARM}; no se ha comprobado si vigila su disco")
+    return findings[0] if findings else Finding(OK, "", NO_ALARM)
 
 
-def find_unwatched_disks(nodes: list[dict[str, Any]]) -> list[Finding]:
-    """Return a warning for each node of the API's list whose disk monitor does not work.
+def check_disk_monitors(nodes: list[dict[str, Any]]) -> list[Finding]:
+    """Return a finding for each running node of the API's list that may not watch its disk.
 
-    Such a node reports no free space, and yet no alarm (docs/facts.md, broker 53). A node that
-    reports no memory use either has no statistics yet."""
-    return [
-        Finding(WARNING, "disk", f"el nodo {node['name']} no vigila su disco", WATCH_THE_DISK)
-        for node in nodes
-        if node.get("mem_used") and not node.get("disk_free") and not node.get("disk_free_alarm")
-    ]
+    A node without a monitor reports no free space, and yet no alarm (docs/facts.md, broker 53)."""
+    findings = []
+    for node in filter(itemgetter("running"), nodes):
+        if not node.get("mem_used"):
+            detail = f"no se sabe si el nodo {node['name']} vigila su disco: no da estadísticas"
+            findings.append(Finding(NOT_CHECKED, "disk", detail, WAIT_FOR_STATISTICS))
+        elif not node.get("disk_free") and not node.get("disk_free_alarm"):
+            detail = f"el nodo {node['name']} no vigila su disco"
+            findings.append(Finding(WARNING, "disk", detail, WATCH_THE_DISK))
+    return findings
 
 
 def diagnose_alarm(reason: str) -> Finding:

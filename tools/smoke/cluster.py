@@ -7,13 +7,13 @@ from common import exchange
 from queue_admin.findings import FAILED, NOT_CHECKED, Finding
 from terminal.config import Settings
 from terminal.management import ManagementClient, segment
-from tools.brokers.readiness import find_unwatched_disks
+from tools.brokers.readiness import check_disk_monitors
 
 UNAUTHORIZED = 401
 
 
 def check_nodes(client: ManagementClient, vhost: str) -> list[Finding]:
-    """Return a finding for each node that is down, or does not watch its disk.
+    """Return a finding for each node that is down, or may not watch its disk.
 
     Raises one of API_ERRORS."""
     nodes = []
@@ -38,7 +38,7 @@ def check_nodes(client: ManagementClient, vhost: str) -> list[Finding]:
             "Arráncalo: si cae la mayoría de los nodos, las colas quorum dejan de funcionar.",
         )
         for name in sorted(down)
-    ] + find_unwatched_disks(nodes)
+    ] + check_disk_monitors(nodes)
 
 
 def check_permissions(client: ManagementClient, vhost: str, settings: Settings) -> list[Finding]:
