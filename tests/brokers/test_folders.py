@@ -141,6 +141,16 @@ def test_a_node_in_a_second_download_stops_and_is_said_not_to_watch_its_disk(fol
     assert "matado" not in run(kit, DOWN) and node.pid is None
 
 
+@pytest.mark.only_on_rabbitmq("3.10", reason="RabbitMQ 4.3 keeps its messages there")
+def test_no_node_starts_in_a_folder_where_a_restart_would_lose_its_messages(folder, port):
+    kit = folder.rename(folder.with_name("kit[1]"))
+    node = Node(kit / ".state" / "broker", port, port + PORT_OFFSET)
+    assert "tiene corchetes o llaves" in run(kit, UP, 69)
+    assert node.pid is None and is_free(node._ports["epmd"])
+    assert node_folder.breaks_restart(Path("kit{1}"), lambda: "3.13.7")
+    assert not node_folder.breaks_restart(kit, lambda: "4.3.6")
+
+
 @pytest.mark.heavy("3.10", "3.13", reason="it starts a node of each version")
 @pytest.mark.also_on_rabbitmq("3.10", "3.13", reason="each hands the path to a shell")
 def test_a_node_starts_in_a_folder_with_an_apostrophe(server, tmp_path):
@@ -154,7 +164,7 @@ def test_a_node_starts_in_a_folder_with_an_apostrophe(server, tmp_path):
     "name, on_3_10, later",
     [
         ("kit", False, False),
-        ("mi código [2]", False, False),
+        ("mi código", False, False),
         ("C#", False, False),
         ("kit (1)", True, False),
         ("Redes & Sistemas", True, False),
@@ -165,8 +175,8 @@ def test_a_node_starts_in_a_folder_with_an_apostrophe(server, tmp_path):
 )
 def test_the_disk_monitor_is_turned_off_only_where_the_name_needs_it(name, on_3_10, later):
     folder = Path("/home/ana", name, ".state", "broker")
-    assert node_folder.breaks_disk_monitor(folder, lambda: "3.10.8\n") == on_3_10
-    assert node_folder.breaks_disk_monitor(folder, lambda: "3.13.7\n") == later
+    assert node_folder.breaks_disk_monitor(folder, lambda: "3.10.8") == on_3_10
+    assert node_folder.breaks_disk_monitor(folder, lambda: "3.13.7") == later
 
 
 @pytest.mark.parametrize("name", ["año", "课"])

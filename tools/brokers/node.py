@@ -32,6 +32,7 @@ from tools.brokers import epmd, known_logins, portable
 from tools.brokers.install import find_server
 from tools.brokers.node_folder import (
     breaks_disk_monitor,
+    breaks_restart,
     erlang_cookie_folder,
     find_previous_location,
     runtime_folder,
@@ -407,6 +408,12 @@ class Node:
         is_kept = self.folder == LOCAL_NODE.resolve()
         with suppress(OSError):  # Erlang rejects a cookie that others can read, as after a copy
             (self.folder / ".erlang.cookie").chmod(0o600)
+        if breaks_restart(self.folder, self._ask_version):
+            self.close(keep_data=True)  # rabbitmqctl has started an epmd.
+            raise NodeError(
+                f"La ruta {self.folder} tiene corchetes o llaves, y con ellos RabbitMQ 3 pierde sus"
+                " mensajes al reiniciarse: quítalos del nombre de la carpeta y repite el comando."
+            )
         self._write_configuration()
         self._log_offset = len(self.log())
         processes.raise_open_file_limit(MAX_OPEN_FILES)  # the node inherits it
@@ -433,6 +440,10 @@ class Node:
             threading.Thread(target=process.wait, daemon=True).start()
         return process
 
+    def _ask_version(self) -> str:
+        """Return the version of the installed RabbitMQ. Erlang may print a warning before it."""
+        return self.ctl("version").strip().rpartition("\n")[2]
+
     def _write_configuration(self) -> None:
         (self.folder / "enabled_plugins").write_text("[rabbitmq_management].\n", encoding="utf-8")
         (self.folder / "rabbitmq.conf").write_text(
@@ -449,7 +460,7 @@ class Node:
         }
         if not self._is_stock:
             advanced["permit_deprecated_features"] = TRANSIENT_QUEUES
-        if breaks_disk_monitor(self.folder, lambda: self.ctl("version")):
+        if breaks_disk_monitor(self.folder, self._ask_version):
             advanced["disk_monitor_failure_retries"] = "0"  # The monitor then never starts.
         terms = ", ".join(f"{{{name}, {value}}}" for name, value in advanced.items())
         (self.folder / "advanced.config").write_text(f"[{{rabbit, [{terms}]}}].\n", "utf-8")

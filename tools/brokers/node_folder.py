@@ -18,7 +18,8 @@ GROUP_AND_OTHER_BITS = 0o077
 # Erlang writes a path as text or, if it has unusual characters, as a list of their numbers.
 DATA_DIR_PATTERN = re.compile(r'\bdata_dir =>\s*(?:"(.+)"|\[([\d,\s]+)\])')
 SHELL_SYNTAX = re.compile(r"""[\n'"`$&;<>|()\\]| #""")
-UNQUOTED_VERSIONS = re.compile(r"^3\.(9|10)\.", re.MULTILINE)
+UNQUOTED_VERSIONS = "3.9.", "3.10."
+WILDCARD_SYNTAX = re.compile(r"[\[{]")
 
 
 def runtime_folder(folder: Path) -> Path:
@@ -60,7 +61,12 @@ def breaks_disk_monitor(folder: Path, ask_version: Callable[[], str]) -> bool:
     """
     if os.name == "nt" or not SHELL_SYNTAX.search(str(folder)):
         return False
-    return "'" in str(folder) or bool(UNQUOTED_VERSIONS.search(ask_version()))
+    return "'" in str(folder) or ask_version().startswith(UNQUOTED_VERSIONS)
+
+
+def breaks_restart(folder: Path, ask_version: Callable[[], str]) -> bool:
+    """Return whether RabbitMQ would not find its data at a restart (docs/facts.md, broker 54)."""
+    return bool(WILDCARD_SYNTAX.search(str(folder))) and ask_version().startswith("3.")
 
 
 def find_previous_location(folder: Path) -> Path | None:
