@@ -12,7 +12,15 @@ from terminal.urls import BrokerUrl
 from tests.support.fault_proxy import Proxy
 from tests.support.paths import ROOT
 from tests.support.running import Running
-from tests.support.smoke import PATIENT, command, definitions, run, smoke, vhost_of
+from tests.support.smoke import (
+    PATIENT,
+    command,
+    definitions,
+    run,
+    smoke,
+    vhost_of,
+    wait_for_statistics,
+)
 from tests.support.waiting import wait_until
 from tools.smoke import diagnosis
 from tools.system.ports import free_port
@@ -55,6 +63,7 @@ def test_a_healthy_broker_passes_each_step_and_keeps_nothing(team):
 @pytest.mark.parametrize("queue_type", ["quorum", "classic"])
 def test_an_empty_vhost_gets_a_line_for_each_step_and_stays_empty(kit, queue_type):
     before = definitions(kit)
+    wait_for_statistics(kit.node)
     done = run(kit.using(management=kit.node.management_url, queue_type=queue_type))
     *steps, last = done.stdout.splitlines()
     assert (done.returncode, last) == (0, "El mensaje de prueba hizo todo el recorrido.")
