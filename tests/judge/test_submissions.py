@@ -94,21 +94,25 @@ def test_a_students_own_module_with_a_name_of_python_changes_no_verdict(
 
 
 @pytest.mark.parametrize(
-    "program, beside, is_named",
+    "beside, text, verdict",
     [
-        ("reto1.py", "pika.py", True),
-        ("reto1.py", "json/__init__.py", True),
-        ("reto1.py", "json/notas.txt", False),
-        ("reto1.py", "ayuda.py", False),
-        ("reto1.py", "ana/queue.py", False),
-        ("reto1.py", "sys.py", False),
-        ("consumer.js", "queue.py", False),
+        ("statistics.py", "", "invalid"),
+        ("abc.py", "", "invalid"),
+        ("ayuda.py", "def (", "invalid"),
+        ("json.py", "def (", "unknown"),
+        ("json.py", "input()", "unknown"),
+        ("json/__init__.py", "", "unknown"),
     ],
 )
-def test_only_a_file_that_python_would_import_is_named(tmp_path, program, beside, is_named):
+def test_a_file_that_python_has_not_loaded_excuses_no_program(
+    shared_node, tmp_path, beside, text, verdict
+):
     (tmp_path / beside).parent.mkdir(exist_ok=True)
-    (tmp_path / beside).touch()
-    assert bool(submission.explain_namesakes(tmp_path / program)) == is_named
+    (tmp_path / beside).write_text(text)
+    (tmp_path / "eva.py").write_text("import json\nEFFECTS_FILE\n")
+    result = batch.run_job(shared_node, batch.GradingJob(tmp_path / "eva.py", 0, ""), seed=1)
+    assert (result.verdict, beside in result.reason) == (verdict, verdict == "unknown"), result
+    assert not list(tmp_path.rglob("*.pyc"))
 
 
 def test_a_retry_queue_left_by_a_run_by_hand_is_neither_used_nor_deleted(kit, tmp_path):

@@ -2,8 +2,6 @@
 
 import ast
 import os
-import pkgutil
-import sys
 import threading
 import warnings
 from collections.abc import Iterator
@@ -11,7 +9,6 @@ from pathlib import Path
 from typing import NamedTuple
 
 from terminal._packages import PACKAGES
-from terminal.namesakes import LIBRARIES
 from terminal.text_files import read_text
 
 MAX_MODULES = 50
@@ -56,15 +53,6 @@ def parse_with_local_imports(file: Path) -> list[ParsedModule]:
             files += [other for other in dict.fromkeys(found) if other not in files]
         del files[MAX_MODULES:]
     return modules
-
-
-def find_namesakes(folder: Path) -> list[str]:
-    """Return the folder's files and packages that Python would import instead of a library."""
-    return [
-        f"{module.name}/" if module.ispkg else f"{module.name}.py"
-        for module in pkgutil.iter_modules([str(folder)])
-        if module.name in LIBRARIES and module.name not in sys.builtin_module_names
-    ]
 
 
 def _is_student_package(name: str, folder: Path) -> bool:

@@ -13,7 +13,13 @@ from typing import NamedTuple
 from terminal import console
 from tools.judge import submission
 from tools.judge.grading import grade
-from tools.judge.results import ChallengeResult, FailureEvidence, Verdict, ungraded_result
+from tools.judge.results import (
+    ChallengeResult,
+    FailureEvidence,
+    Verdict,
+    join_reasons,
+    ungraded_result,
+)
 from tools.judge.sandbox import DisposableBroker
 from tools.judge.stage_grading import StageJudge, is_judged_as_course_consumer
 
@@ -115,7 +121,7 @@ def _grade_by_stages(broker: DisposableBroker | str, job: GradingJob, seed: int)
         verdict = "invalid" if stages.failure else "unknown"
     elif not stages.passed and job.course:
         verdict = "ungraded"  # It may be a module that the project's consumers share.
-    elif not stages.passed and submission.explain_namesakes(job.file):
+    elif not stages.passed and stages.failure and stages.failure.has_namesakes:
         verdict = "unknown"  # Another student's file may have kept it from starting.
     shown = stages.failure and stages.failure.evidence
     evidence = FailureEvidence(body=shown.body if shown else "")
@@ -125,7 +131,7 @@ def _grade_by_stages(broker: DisposableBroker | str, job: GradingJob, seed: int)
 def summarize_result(result: ChallengeResult) -> str:
     """Explain the verdict in one sentence, with the program's last line of output if it helps."""
     first = next(iter(result.broken.values()), None)
-    sentence = "; ".join(filter(None, (first.detail if first else "", result.reason)))
+    sentence = join_reasons(first.detail if first else "", result.reason)
     lines = [line.strip() for line in result.evidence.output if line.strip()]
     if lines:
         sentence += f" (lo último que imprimió: «{console.clean(lines[-1])}»)"

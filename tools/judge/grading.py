@@ -9,7 +9,7 @@ from pika.exceptions import AMQPChannelError, AMQPError
 from common.exchange import topology
 from terminal.problems import describe
 from tools.brokers.node import NodeError
-from tools.judge import address, submission
+from tools.judge import address
 from tools.judge._driver import collect_evidence, end_program_and_explain_error, open_harness
 from tools.judge.challenges import (
     CHALLENGES,
@@ -20,7 +20,14 @@ from tools.judge.challenges import (
 )
 from tools.judge.effects import PointsDatabaseReader, SizeLimitExceeded
 from tools.judge.harness import EVENTS_TO_PUBLISH, Harness, ProgramEnded
-from tools.judge.results import ChallengeResult, UndecidedCause, Verdict, Violation, ungraded_result
+from tools.judge.results import (
+    ChallengeResult,
+    UndecidedCause,
+    Verdict,
+    Violation,
+    join_reasons,
+    ungraded_result,
+)
 from tools.judge.rules import HINTS, RULES, check_rules, is_run_inconclusive
 from tools.judge.sandbox import QUEUE, DisposableBroker, PrivateVhost, SharedVhost
 
@@ -61,11 +68,14 @@ def grade(
             harness, number, in_student_vhost=isinstance(broker, str)
         )
         known_error = end_program_and_explain_error(harness)
+        namesakes = harness.explain_namesakes()
         if (harness.history.program_exited or cause) and (
             why := _explain_refused_declaration(harness) or known_error
         ):
-            return ungraded_result(number, seed, why)
+            return ungraded_result(number, seed, join_reasons(why, namesakes))
         broken = {rule: result for rule, result in rules.items() if isinstance(result, Violation)}
+        if cause or broken:
+            reason = join_reasons(reason, namesakes)
         first = next(iter(broken.values()), None)
         hint = (first.hint or first.rule) if first else ""
         evidence = collect_evidence(
@@ -77,13 +87,10 @@ def grade(
             page_file=page_file,
             page_title=f"No se cumple «{RULES[first.rule]}»: {first.detail}" if first else "",
         )
-    verdict = _decide_verdict(cause, broken)
-    if verdict != "valid" and (namesakes := submission.explain_namesakes(file)):
-        reason = f"{reason}; {namesakes}" if reason else namesakes
     return ChallengeResult(
         number,
         seed,
-        verdict,
+        _decide_verdict(cause, broken),
         cause,
         reason,
         rules={rule: None if result is None else result is True for rule, result in rules.items()},

@@ -22,6 +22,7 @@ from common.connection import parameters
 from ecomarket import events
 from tools.brokers.sync_channel import Refused, SyncChannel
 from tools.judge import submission
+from tools.judge._namesakes import explain_namesakes, find_namesakes
 from tools.judge._no_proxy import no_proxy_variables
 from tools.judge.effects import EffectsReader
 from tools.judge.fake_service import FakeService
@@ -97,6 +98,10 @@ class Harness:
         }
         if file:
             command, folder = submission.prepare_working_copy(command, file, work, environment)
+        self._folder = folder
+        self._namesakes = find_namesakes(folder) if file else []
+        if self._namesakes:
+            environment["PYTHONDONTWRITEBYTECODE"] = ""  # Bytecode shows which of them it loads.
         self.program = ProgramUnderTest(
             command,
             folder,
@@ -237,6 +242,10 @@ class Harness:
             ),
             CATCH_UP_TIMEOUT_S,
         )
+
+    def explain_namesakes(self) -> str:
+        """Name the files that the program has loaded instead of a library, or return ""."""
+        return explain_namesakes(self._folder, self._namesakes)
 
     def poll_program(self) -> None:
         """Record the program's new effects, and whether it has exited by itself.

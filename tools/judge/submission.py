@@ -14,7 +14,7 @@ from pathlib import Path
 
 from terminal.text_files import read_text
 from tools.judge import address
-from tools.judge._modules import find_namesakes, parse_with_local_imports
+from tools.judge._modules import parse_with_local_imports
 from tools.system.shell import BATCH_SUFFIXES
 
 PYTHON_SUFFIXES = ".py", ".pyw", ".py.txt"  # Windows hides the .txt that an editor appends
@@ -158,22 +158,6 @@ def explain_error(output: str) -> str:
     """Return the explanation of a known error in the program's output, or an empty string."""
     return next(
         (words for pattern, words in KNOWN_ERRORS.items() if re.search(pattern, output)), ""
-    )
-
-
-def explain_namesakes(file: Path | None) -> str:
-    """Name the files beside a Python program that hide a module, or return an empty string.
-
-    Such a file may be another student's program, or a harmless module of this one. So the judge
-    leaves it in place, and names it whenever the program does not pass.
-    """
-    if not file or not file.name.lower().endswith(PYTHON_SUFFIXES):
-        return ""
-    if not (names := find_namesakes(file.resolve().parent)):
-        return ""
-    return (
-        f"la causa puede ser {' o '.join(names)}, que está en su carpeta y oculta el módulo de"
-        " Python del mismo nombre: cámbiale el nombre y repite el comando"
     )
 
 
