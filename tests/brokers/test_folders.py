@@ -142,11 +142,10 @@ def test_a_node_in_a_second_download_stops_and_is_said_not_to_watch_its_disk(fol
 
 
 @pytest.mark.only_on_rabbitmq("3.10", reason="RabbitMQ 4.3 keeps its messages there")
-def test_no_node_starts_in_a_folder_where_a_restart_would_lose_its_messages(folder, port):
+def test_a_node_warns_of_a_folder_where_a_restart_would_lose_its_messages(folder, port):
     kit = folder.rename(folder.with_name("kit[1]"))
     node = Node(kit / ".state" / "broker", port, port + PORT_OFFSET)
-    assert "tiene corchetes o llaves" in run(kit, UP, 69)
-    assert node.pid is None and is_free(node._ports["epmd"])
+    assert "tiene corchetes o llaves" in run(kit, UP) and node.running
     assert node_folder.breaks_restart(Path("kit{1}"), lambda: "3.13.7")
     assert not node_folder.breaks_restart(kit, lambda: "4.3.6")
 

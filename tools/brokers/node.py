@@ -409,10 +409,11 @@ class Node:
         with suppress(OSError):  # Erlang rejects a cookie that others can read, as after a copy
             (self.folder / ".erlang.cookie").chmod(0o600)
         if breaks_restart(self.folder, self._ask_version):
-            self.close(keep_data=True)  # rabbitmqctl has started an epmd.
-            raise NodeError(
-                f"La ruta {self.folder} tiene corchetes o llaves, y con ellos RabbitMQ 3 pierde sus"
-                " mensajes al reiniciarse: quítalos del nombre de la carpeta y repite el comando."
+            console.print_line(
+                f"La ruta {self.folder} tiene corchetes o llaves, y con ellos RabbitMQ 3 puede"
+                " perder los mensajes de sus colas quorum al reiniciarse, o no volver a arrancar:"
+                " descarga el kit de nuevo en una ruta sin ellos.",
+                "warn",
             )
         self._write_configuration()
         self._log_offset = len(self.log())
