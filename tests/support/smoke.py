@@ -3,8 +3,9 @@
 import json
 import subprocess
 import sys
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
+from urllib.error import HTTPError
 
 from terminal.management import segment
 from terminal.urls import BrokerUrl
@@ -81,10 +82,13 @@ def definitions(kit) -> set[tuple]:
 
 def wait_for_statistics(node) -> None:
     """For some seconds after its start, the API does not say whether a node watches its disk."""
-    wait_until(
-        lambda: all(each.get("mem_used") for each in node.management.request("GET", "nodes")),
-        "the statistics of the nodes",
-    )
+
+    def has_statistics() -> bool:
+        with suppress(HTTPError):  # RabbitMQ 4.3 answers with 500 at first.
+            return all(each.get("mem_used") for each in node.management.request("GET", "nodes"))
+        return False
+
+    wait_until(has_statistics, "the statistics of the nodes")
 
 
 @contextmanager
