@@ -97,7 +97,11 @@ def test_a_students_own_module_with_a_name_of_python_changes_no_verdict(
     "beside, text, verdict",
     [
         ("statistics.py", "", "invalid"),
-        ("abc.py", "", "invalid"),
+        ("time.py", "", "invalid"),
+        # Python 3.10 imports it while it starts, and later versions have it built in.
+        pytest.param(
+            "abc.py", "", "unknown" if sys.version_info < (3, 11) else "invalid", id="abc"
+        ),
         ("ayuda.py", "def (", "invalid"),
         ("json.py", "def (", "unknown"),
         ("json.py", "input()", "unknown"),

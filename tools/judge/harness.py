@@ -98,10 +98,14 @@ class Harness:
         }
         if file:
             command, folder = submission.prepare_working_copy(command, file, work, environment)
-        self._folder = folder
-        self._namesakes = find_namesakes(folder) if file else []
-        if self._namesakes:
-            environment["PYTHONDONTWRITEBYTECODE"] = ""  # Bytecode shows which of them it loads.
+        # The original's folder is on PYTHONPATH, where Python looks while it starts.
+        self._namesakes = (
+            [*find_namesakes(folder), *find_namesakes(file.resolve().parent)] if file else []
+        )
+        self._bytecode = work / "bytecode"
+        if self._namesakes:  # Bytecode shows which of them it loads.
+            environment["PYTHONDONTWRITEBYTECODE"] = ""
+            environment["PYTHONPYCACHEPREFIX"] = str(self._bytecode)
         self.program = ProgramUnderTest(
             command,
             folder,
@@ -245,7 +249,7 @@ class Harness:
 
     def explain_namesakes(self) -> str:
         """Name the files that the program has loaded instead of a library, or return ""."""
-        return explain_namesakes(self._folder, self._namesakes)
+        return explain_namesakes(self._namesakes, self._bytecode)
 
     def poll_program(self) -> None:
         """Record the program's new effects, and whether it has exited by itself.
