@@ -73,24 +73,32 @@ def test_fault_on_any(): pass
 @mark.heavy("windows", reason="it takes seconds under Wine")
 @mark.windows(reason="it has locks")
 def test_locks(): pass
+@mark.quick
+@mark.broker
+@mark.any_broker
+@mark.windows(reason="it has sockets")
+def test_sockets(): pass
+@mark.broker
+@mark.only_on_windows(reason="it has a console")
+def test_console(): pass
 """
 ON_ANY = "slow_on_any node_on_any fault_on_any"
 CHOSEN = {
-    "quick": "plain quick any paths locks",
+    "quick": "plain quick any paths locks sockets",
     "4.3": "fault differs partition signals node_on_any fault_on_any",
     "3.13": "slow_on_any",
     "3.10": "differs",
     "3.9": "old",
-    "windows": "paths",
+    "windows": "paths console",
     "docker": "docker",
     "heavy-4.3": "heavy cluster",
     "heavy-3.13": "partition",
     "heavy-3.10": "cluster partition",
     "heavy-4.2": "quick",
     "heavy-docker": "graded",
-    "heavy-windows": "signals partition locks",
-    "long-4.3": f"quick any fault differs signals heavy cluster partition {ON_ANY}",
-    "long-3.10": f"quick any fault differs cluster partition {ON_ANY}",
+    "heavy-windows": "signals partition locks sockets",
+    "long-4.3": f"quick any sockets fault differs signals heavy cluster partition {ON_ANY}",
+    "long-3.10": f"quick any sockets fault differs cluster partition {ON_ANY}",
 }
 # CI runs these besides the tests with the marker `guarantee`.
 OTHER_PROMISES = (

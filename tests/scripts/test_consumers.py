@@ -140,7 +140,6 @@ def test_steps_prints_the_life_of_each_event_in_order(kit):
                                            "dead_letter_queue")] == [0, 1, 1]
 
 
-@pytest.mark.heavy("windows", reason="it takes seconds under Wine")
 def test_analytics_prints_a_live_summary(kit):
     running = kit.start_consumer("analytics")
     publish(kit, 3)
@@ -153,7 +152,6 @@ def test_analytics_prints_a_live_summary(kit):
 # ---------------------------------------------------------------- limits
 
 
-@pytest.mark.heavy("windows", reason="it takes seconds under Wine")
 def test_a_limit_leaves_the_rest_in_the_queue(kit):
     publish(kit, 10)
     kit.call_ok(LOYALTY, "--limit", "4")
@@ -187,7 +185,6 @@ def test_the_idle_timeout_begins_when_the_consumer_listens(kit):
         assert time.monotonic() - listens_at > 4
 
 
-@pytest.mark.heavy("windows", reason="it takes seconds under Wine")
 def test_prefetch_limits_the_unacked_messages(kit):
     kit.call_ok("simulate_fail_publisher.py", "--consumer", "email", "--mode", "slow",
                 "--seconds", "30")
@@ -365,7 +362,6 @@ def test_several_processes_share_a_queue_without_duplicate_effects(kit):
     assert kit.depth("loyalty_queue") == 0
 
 
-@pytest.mark.heavy("windows", reason="it takes seconds under Wine")
 def test_an_idle_consumer_deletes_old_ledger_rows(kit):
     publish(kit, 1)
     kit.call_ok(SCRIPTS["loyalty"], "--limit", "1")
@@ -507,7 +503,6 @@ def _published_until_seen(kit, running) -> set[str]:
     return set(received)
 
 
-@pytest.mark.heavy("windows", reason="it takes seconds under Wine")
 def test_a_failure_in_an_ephemeral_consumer_is_a_dead_letter_at_once(kit):
     running = kit.start(LOYALTY, "--ephemeral", "--json")
     running.wait_for("cola efímera")

@@ -144,7 +144,6 @@ def test_a_dead_letter_is_one_line_that_a_terminal_of_80_columns_holds(monkeypat
     assert one_line(found) == (whole if not replays else f"{whole[:78]}…")
 
 
-@pytest.mark.heavy("windows", reason="it takes seconds under Wine")
 def test_a_replay_names_the_filter_for_simulated_failures_that_come_back(kit):
     kit.call_ok("simulate_fail_publisher.py", "--mode", "permanent", "--consumer", "email")
     kit.call_ok("email_consumer_simple.py", "--limit", "1")
@@ -186,7 +185,6 @@ def test_two_views_at_once_each_show_every_dead_letter_once(kit):
     kit.wait_for_depth(DLQ, 50)
 
 
-@pytest.mark.heavy("windows", reason="it takes seconds under Wine")
 def test_the_view_shows_messages_that_another_consumer_returns(kit):
     made = [dead_letter(kit) for _ in range(4)]
     with kit.channel() as channel:
@@ -231,7 +229,6 @@ def test_two_equal_dead_letters_are_both_shown(kit):
     assert ids(kit.call_ok(SCRIPT, "--json", "--limit", "2")) == [event.id] * 2
 
 
-@pytest.mark.heavy("windows", reason="it takes seconds under Wine")
 def test_a_limit_stops_the_view_and_filters_select(kit):
     dead_letter(kit, "email")
     chosen = dead_letter(kit, "loyalty", ValueError("saldo"))
@@ -381,7 +378,6 @@ def test_a_dry_run_prints_its_actions_and_changes_nothing(kit):
 
 
 @pytest.mark.parametrize("action", [["--replay"], ["--discard", "--yes"]])
-@pytest.mark.heavy("windows", reason="it takes seconds under Wine")
 def test_filters_and_a_limit_select_and_the_others_stay(kit, action):
     by_id = dead_letter(kit, "email")
     for consumer, error in (
@@ -566,7 +562,6 @@ def test_a_replay_whose_output_is_gone_removes_all_that_it_sent(kit):
     kit.wait_for_depth(DLQ, 20 - sent)
 
 
-@pytest.mark.heavy("windows", reason="it takes seconds under Wine")
 def test_a_replay_includes_what_another_consumer_held_at_its_start(kit):
     made = [dead_letter(kit) for _ in range(10)]
     with kit.channel() as channel:
@@ -593,7 +588,6 @@ def test_a_look_does_not_end_while_the_queue_is_too_busy_to_be_counted(kit):
         assert [found.body for found in seen] == [b"late"]
 
 
-@pytest.mark.heavy("windows", reason="it takes seconds under Wine")
 def test_a_summary_includes_what_another_consumer_held_at_its_start(kit):
     for _ in range(5):
         dead_letter(kit)
@@ -733,7 +727,6 @@ def test_a_discard_deletes_only_what_the_question_was_about(kit):
 # ---------------------------------------------------------------- in bulk, corrected, once more
 
 
-@pytest.mark.heavy("windows", reason="it takes seconds under Wine")
 def test_more_than_a_window_is_looked_at_and_replayed(kit, monkeypatch):
     """A consumer holds a window without an ack at most; here it is ten."""
     monkeypatch.setattr(dead_letters, "WINDOW", 10)
@@ -939,7 +932,6 @@ def test_an_empty_file_replays_nothing(kit, tmp_path):
     kit.wait_for_depth(DLQ, 1)
 
 
-@pytest.mark.heavy("windows", reason="it takes seconds under Wine")
 def test_what_was_replayed_often_is_left_alone_unless_forced(kit):
     worn = dead_letter(kit, headers={"x-replays": 3})
     fresh = dead_letter(kit, headers={"x-replays": 2})
@@ -1034,7 +1026,6 @@ def test_a_message_without_an_id_gets_that_of_its_edited_body(kit, tmp_path):
     assert [body.decode() for _, body in kit.messages("email_queue")] == [event]
 
 
-@pytest.mark.heavy("windows", reason="it takes seconds under Wine")
 def test_a_dead_letter_with_an_invalid_body_is_replayed_unchanged(kit):
     kit.publish(
         b"\x00\xff", queue="loyalty_queue", properties=pika.BasicProperties(delivery_mode=2)

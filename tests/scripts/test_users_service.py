@@ -128,7 +128,6 @@ def test_events_wait_without_a_broker_and_leave_in_order_at_the_next_start(kit, 
     assert [properties.message_id for properties, _ in kit.messages(QUEUE)] == ids
 
 
-@pytest.mark.heavy("windows", reason="it takes seconds under Wine")
 def test_an_event_finds_its_queues_also_after_they_were_deleted(kit):
     service = start_service(kit)
     register(service.port)
@@ -142,7 +141,6 @@ def test_an_event_finds_its_queues_also_after_they_were_deleted(kit):
     assert "El exchange no tiene ninguna cola" in service.text()
 
 
-@pytest.mark.heavy("windows", reason="it takes seconds under Wine")
 def test_an_event_that_the_broker_does_not_take_is_not_called_confirmed(kit):
     vhost = BrokerUrl(kit.url).vhost
     read_only = {"configure": ".*", "read": ".*", "write": "_queue|^amq.default$"}
@@ -154,7 +152,6 @@ def test_an_event_that_the_broker_does_not_take_is_not_called_confirmed(kit):
     assert waiting_events(kit) == [event_id]
 
 
-@pytest.mark.heavy("windows", reason="it takes seconds under Wine")
 def test_with_event_format_flat_a_simple_consumer_finds_its_fields(kit):
     service = start_service(kit, EVENT_FORMAT="flat")
     answer = register(service.port)

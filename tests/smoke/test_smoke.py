@@ -158,7 +158,6 @@ def test_a_user_who_may_not_create_its_names_could_not_test(user):
     assert smoke(limited, "--prefix", "team.smoke").code == 0
 
 
-@pytest.mark.heavy("windows", reason="each case takes seconds under Wine")
 @pytest.mark.parametrize(
     "permissions, step, words",
     [
@@ -193,7 +192,6 @@ def test_an_administrator_is_told_of_a_permission_that_only_the_real_exchange_la
 # ---------------------------------------------------------------- limits and policies
 
 
-@pytest.mark.heavy("windows", reason="each case takes seconds under Wine")
 @pytest.mark.parametrize(
     "limit, value, step, words",
     [
@@ -227,7 +225,6 @@ def test_a_policy_that_deletes_the_test_message_is_named(team, policy):
     ]
 
 
-@pytest.mark.heavy("windows", reason="each case takes seconds under Wine")
 @pytest.mark.parametrize("kind", ["policies", "operator-policies"])
 @pytest.mark.parametrize("key", ["message-ttl", "expires", "max-length", "delivery-limit"])
 @pytest.mark.windows(reason="teams check their broker from Windows")
@@ -251,7 +248,6 @@ def test_a_harmful_policy_is_named_before_the_queues_exist(kit):
 # ---------------------------------------------------------------- the real queues
 
 
-@pytest.mark.heavy("windows", reason="it takes seconds under Wine")
 @pytest.mark.windows(reason="teams check their broker from Windows")
 def test_a_full_queue_is_named(team, policy):
     policy("^loyalty_queue$", {"max-length": 1})

@@ -59,7 +59,7 @@ def is_heavy(item, place: str) -> bool:
     if any(not mark.args or place in mark.args for mark in item.iter_markers("heavy")):
         return True
     if place == "windows":  # Under Wine, a script starts several times more slowly.
-        return "slow" in markers and runs_on_linux(item)
+        return bool(markers & {"slow", "broker"}) and runs_on_linux(item)
     return place == BETWEEN
 
 
