@@ -50,11 +50,15 @@ def kit_files(version: str) -> dict[str, str]:
     return {f".{file.relative_to(folder)}": file.read_text("utf-8") for file in files}
 
 
-def one_for_each_recording(versions: tuple[str, ...]) -> list[str]:
+def one_for_each_recording(versions: tuple[str, ...], read=kit_files) -> list[str]:
     """Of versions whose files differ only in their ports, keep the newest. The fixture `updated`
     replaces the ports, so it would give a test the same files again."""
-    newest = {PORT.sub("port", repr(kit_files(version))): version for version in versions}
+    newest = {PORT.sub("port", repr(read(version))): version for version in versions}
     return list(newest.values())
+
+
+def progress_of(version: str) -> bytes:
+    return (RELEASED / version / "kit/state/lecciones.json").read_bytes()
 
 
 @pytest.fixture(params=since(FIFTH))
@@ -122,9 +126,10 @@ def test_build_remembers_the_stages_passed_and_the_hints_shown(updated):
 
 
 @pytest.mark.slow
-def test_the_board_shows_the_step_of_a_lesson_that_was_done(own_kit, recorded):
+@pytest.mark.parametrize("version", one_for_each_recording(since(FIFTH), progress_of))
+def test_the_board_shows_the_step_of_a_lesson_that_was_done(own_kit, version):
     own_kit.state.mkdir(parents=True, exist_ok=True)
-    shutil.copy(recorded / "kit/state/lecciones.json", own_kit.state)
+    (own_kit.state / "lecciones.json").write_bytes(progress_of(version))
     board = Board(own_kit)
     first, *others = json.loads(board.page.ask("GET", "lesson?list")[1])["lessons"]
     board.process.interrupt()
