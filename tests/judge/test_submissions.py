@@ -6,13 +6,15 @@ import socket
 import subprocess
 import sys
 import tracemalloc
+from contextlib import nullcontext
 
 import pytest
 
 from tests.support.grading import judged
 from tests.support.running import Running
 from tests.support.student_programs import NUMBERS, changed, solution, stage_solution, starter
-from tools.judge import batch, submission
+from tools.commands import grade as grade_command
+from tools.judge import batch, brokers, submission
 from tools.judge._no_proxy import no_proxy_variables
 from tools.judge.grading import grade
 from tools.system.ports import free_port
@@ -75,8 +77,19 @@ def test_another_students_file_that_hides_a_module_is_named(shared_node, tmp_pat
         (tmp_path / file).write_text(text, encoding="utf-8")
     [job] = [job for job in batch.find_jobs(tmp_path, None) if job.file.name == name]
     result = batch.run_job(shared_node, job, seed=1)
-    assert result.verdict == "unknown" and "queue.py" in result.reason
-    assert "queue.py" in batch.summarize_result(result)
+    assert "(queue.py)" in result.as_json()["reason"]
+    assert "(queue.py)" in batch.summarize_result(result)
+
+
+def test_a_file_that_hides_a_module_is_named_also_for_one_program(
+    shared_node, tmp_path, monkeypatch, capsys
+):
+    for file in "reto1.py", "queue.py":
+        (tmp_path / file).write_text(solution(1), encoding="utf-8")
+    monkeypatch.setattr(brokers, "open_broker", lambda *_: nullcontext(shared_node))
+    monkeypatch.setattr(grade_command, "RESULTS_FOLDER", tmp_path)
+    assert grade_command.main(tmp_path / "reto1.py", None, None, seed=1, yes=False) == 3
+    assert "(queue.py)" in capsys.readouterr().out
 
 
 @pytest.mark.parametrize(
@@ -88,35 +101,40 @@ def test_a_students_own_module_with_a_name_of_python_changes_no_verdict(
     shared_node, tmp_path, text, verdict
 ):
     (tmp_path / "statistics.py").write_text("POINTS = 100\n")
-    result = judged(shared_node, f"from statistics import POINTS\n{text}", 4, tmp_path)
+    (tmp_path / "reto4.py").write_text(f"from statistics import POINTS\n{text}", encoding="utf-8")
+    result = batch.run_job(shared_node, batch.GradingJob(tmp_path / "reto4.py", 4, ""), seed=1)
     assert result.verdict == verdict, repr(result)
-    assert ("statistics.py" in batch.summarize_result(result)) == (verdict == "invalid")
+    assert "(statistics.py)" in batch.summarize_result(result)
 
 
 @pytest.mark.parametrize(
-    "beside, text, verdict",
+    "beside, text, is_named",
     [
-        ("statistics.py", "", "invalid"),
-        ("time.py", "", "invalid"),
-        # Python 3.10 imports it while it starts, and later versions have it built in.
-        pytest.param(
-            "abc.py", "", "unknown" if sys.version_info < (3, 11) else "invalid", id="abc"
-        ),
-        ("ayuda.py", "def (", "invalid"),
-        ("json.py", "def (", "unknown"),
-        ("json.py", "input()", "unknown"),
-        ("json/__init__.py", "", "unknown"),
+        ("statistics.py", "", True),
+        ("time.py", "", True),
+        ("abc.py", "", True),
+        ("ayuda.py", "def (", False),
+        ("code.py", "def (", True),
+        ("json.py", "def (", True),
+        ("json.py", "input()", True),
+        ("json/__init__.py", "", True),
+        ("json/datos.txt", "", False),
     ],
 )
-def test_a_file_that_python_has_not_loaded_excuses_no_program(
-    shared_node, tmp_path, beside, text, verdict
+def test_a_file_with_a_name_of_python_excuses_no_broken_program(
+    shared_node, tmp_path, beside, text, is_named
 ):
     (tmp_path / beside).parent.mkdir(exist_ok=True)
     (tmp_path / beside).write_text(text)
     (tmp_path / "eva.py").write_text("import json\nEFFECTS_FILE\n")
     result = batch.run_job(shared_node, batch.GradingJob(tmp_path / "eva.py", 0, ""), seed=1)
-    assert (result.verdict, beside in result.reason) == (verdict, verdict == "unknown"), result
+    assert (result.verdict, "puede ocultar" in result.reason) == ("invalid", is_named), result
     assert not list(tmp_path.rglob("*.pyc"))
+
+
+def test_a_program_in_another_language_is_not_warned_of_a_name_of_python(tmp_path):
+    (tmp_path / "queue.py").touch()
+    assert submission.explain_namesakes(tmp_path / "eva.js") == ""
 
 
 def test_a_retry_queue_left_by_a_run_by_hand_is_neither_used_nor_deleted(kit, tmp_path):

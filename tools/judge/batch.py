@@ -13,13 +13,7 @@ from typing import NamedTuple
 from terminal import console
 from tools.judge import submission
 from tools.judge.grading import grade
-from tools.judge.results import (
-    ChallengeResult,
-    FailureEvidence,
-    Verdict,
-    join_reasons,
-    ungraded_result,
-)
+from tools.judge.results import ChallengeResult, FailureEvidence, Verdict, ungraded_result
 from tools.judge.sandbox import DisposableBroker
 from tools.judge.stage_grading import StageJudge, is_judged_as_course_consumer
 
@@ -83,7 +77,13 @@ class GradingJob(NamedTuple):
 
 def run_job(broker: DisposableBroker | str, job: GradingJob, seed: int) -> ChallengeResult:
     """Grade one program. Any error becomes its result, so that the other programs are graded."""
-    return replace(_grade_or_skip(broker, job, seed), course=job.course)
+    result = _grade_or_skip(broker, job, seed)
+    namesakes = "" if job.skip_reason else submission.explain_namesakes(job.file)
+    return replace(result, course=job.course, reason=_join_reasons(result.reason, namesakes))
+
+
+def _join_reasons(*reasons: str) -> str:
+    return "; ".join(filter(None, reasons))
 
 
 def _grade_or_skip(broker: DisposableBroker | str, job: GradingJob, seed: int) -> ChallengeResult:
@@ -121,8 +121,6 @@ def _grade_by_stages(broker: DisposableBroker | str, job: GradingJob, seed: int)
         verdict = "invalid" if stages.failure else "unknown"
     elif not stages.passed and job.course:
         verdict = "ungraded"  # It may be a module that the project's consumers share.
-    elif not stages.passed and stages.failure and stages.failure.has_namesakes:
-        verdict = "unknown"  # Another student's file may have kept it from starting.
     shown = stages.failure and stages.failure.evidence
     evidence = FailureEvidence(body=shown.body if shown else "")
     return ChallengeResult(0, seed, verdict, reason=reason, evidence=evidence, stages=stages)
@@ -131,7 +129,7 @@ def _grade_by_stages(broker: DisposableBroker | str, job: GradingJob, seed: int)
 def summarize_result(result: ChallengeResult) -> str:
     """Explain the verdict in one sentence, with the program's last line of output if it helps."""
     first = next(iter(result.broken.values()), None)
-    sentence = join_reasons(first.detail if first else "", result.reason)
+    sentence = _join_reasons(first.detail if first else "", result.reason)
     lines = [line.strip() for line in result.evidence.output if line.strip()]
     if lines:
         sentence += f" (lo último que imprimió: «{console.clean(lines[-1])}»)"

@@ -20,14 +20,7 @@ from tools.judge.challenges import (
 )
 from tools.judge.effects import PointsDatabaseReader, SizeLimitExceeded
 from tools.judge.harness import EVENTS_TO_PUBLISH, Harness, ProgramEnded
-from tools.judge.results import (
-    ChallengeResult,
-    UndecidedCause,
-    Verdict,
-    Violation,
-    join_reasons,
-    ungraded_result,
-)
+from tools.judge.results import ChallengeResult, UndecidedCause, Verdict, Violation, ungraded_result
 from tools.judge.rules import HINTS, RULES, check_rules, is_run_inconclusive
 from tools.judge.sandbox import QUEUE, DisposableBroker, PrivateVhost, SharedVhost
 
@@ -68,14 +61,11 @@ def grade(
             harness, number, in_student_vhost=isinstance(broker, str)
         )
         known_error = end_program_and_explain_error(harness)
-        namesakes = harness.explain_namesakes()
         if (harness.history.program_exited or cause) and (
             why := _explain_refused_declaration(harness) or known_error
         ):
-            return ungraded_result(number, seed, join_reasons(why, namesakes))
+            return ungraded_result(number, seed, why)
         broken = {rule: result for rule, result in rules.items() if isinstance(result, Violation)}
-        if cause or broken:
-            reason = join_reasons(reason, namesakes)
         first = next(iter(broken.values()), None)
         hint = (first.hint or first.rule) if first else ""
         evidence = collect_evidence(

@@ -22,7 +22,6 @@ from common.connection import parameters
 from ecomarket import events
 from tools.brokers.sync_channel import Refused, SyncChannel
 from tools.judge import submission
-from tools.judge._namesakes import explain_namesakes, find_namesakes
 from tools.judge._no_proxy import no_proxy_variables
 from tools.judge.effects import EffectsReader
 from tools.judge.fake_service import FakeService
@@ -98,14 +97,6 @@ class Harness:
         }
         if file:
             command, folder = submission.prepare_working_copy(command, file, work, environment)
-        # The original's folder is on PYTHONPATH, where Python looks while it starts.
-        self._namesakes = (
-            [*find_namesakes(folder), *find_namesakes(file.resolve().parent)] if file else []
-        )
-        self._bytecode = work / "bytecode"
-        if self._namesakes:  # Bytecode shows which of them it loads.
-            environment["PYTHONDONTWRITEBYTECODE"] = ""
-            environment["PYTHONPYCACHEPREFIX"] = str(self._bytecode)
         self.program = ProgramUnderTest(
             command,
             folder,
@@ -246,10 +237,6 @@ class Harness:
             ),
             CATCH_UP_TIMEOUT_S,
         )
-
-    def explain_namesakes(self) -> str:
-        """Name the files that the program has loaded instead of a library, or return ""."""
-        return explain_namesakes(self._namesakes, self._bytecode)
 
     def poll_program(self) -> None:
         """Record the program's new effects, and whether it has exited by itself.

@@ -65,12 +65,12 @@ class ProgramUnderTest:
         path = [str(entry) for entry in (modules, os.environ.get("PYTHONPATH"), ROOT) if entry]
         self._environment = (
             os.environ
-            | {"PYTHONDONTWRITEBYTECODE": "1"}
             | environment
             | {
                 MARKER_VARIABLE: self._marker,
                 "PYTHONUNBUFFERED": "1",
                 "PYTHONUTF8": "1",
+                "PYTHONDONTWRITEBYTECODE": "1",
                 "PYTHONPATH": os.pathsep.join(path),
             }
         )

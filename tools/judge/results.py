@@ -55,7 +55,6 @@ class StageFailure:
     why: str  # a key of hints.REASONS
     reason: str
     evidence: FailureEvidence | None = None
-    has_namesakes: bool = False  # whether a file such as queue.py may be the cause
 
 
 @dataclass(frozen=True)
@@ -144,10 +143,6 @@ class ChallengeResult:
             "page": self.evidence.page,
             "body": self.evidence.body,
         }
-
-
-def join_reasons(*reasons: str) -> str:
-    return "; ".join(filter(None, reasons))
 
 
 def ungraded_result(challenge: int, seed: int, reason: str) -> ChallengeResult:

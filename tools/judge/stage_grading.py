@@ -12,7 +12,7 @@ from tools.judge._driver import collect_evidence, end_program_and_explain_error,
 from tools.judge.effects import EffectsFileReader, SizeLimitExceeded
 from tools.judge.harness import Harness, ProgramEnded
 from tools.judge.hints import WHERE_EVENTS_GO, WRONG_EXCHANGE_MESSAGE, build_violation
-from tools.judge.results import BuildResult, StageFailure, StageResult, Violation, join_reasons
+from tools.judge.results import BuildResult, StageFailure, StageResult, Violation
 from tools.judge.sandbox import SharedVhost
 from tools.judge.stages import (
     STAGES,
@@ -145,11 +145,8 @@ class StageJudge:
         return None
 
     def _explain_failure(self, harness: Harness, number: int, broken: Violation) -> StageFailure:
-        known_error = end_program_and_explain_error(harness)
-        namesakes = harness.explain_namesakes()
-        if known_error:
-            reason = join_reasons(known_error, namesakes)
-            return StageFailure(number, "cannot run", reason, has_namesakes=bool(namesakes))
+        if known_error := end_program_and_explain_error(harness):
+            return StageFailure(number, "cannot run", known_error)
         broken = _explain_wrong_exchange(harness, broken)
         history = harness.history.entries_for_violation(broken) if broken.events else []
         if broken.rule != "to everybody":
@@ -169,8 +166,7 @@ class StageJudge:
             reason += f": {address.URL_ADVICE}"
         elif not harness.proxy.accepted and "AMQPConnectionError" in harness.program.output_tail:
             reason += f", porque no buscó el broker del juez: {address.URL_ADVICE}"
-        reason = join_reasons(reason, namesakes)
-        return StageFailure(number, broken.rule, reason, evidence, has_namesakes=bool(namesakes))
+        return StageFailure(number, broken.rule, reason, evidence)
 
 
 def _explain_wrong_exchange(harness: Harness, broken: Violation) -> Violation:

@@ -12,6 +12,7 @@ from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
 
+from terminal.namesakes import LIBRARIES
 from terminal.text_files import read_text
 from tools.judge import address
 from tools.judge._modules import parse_with_local_imports
@@ -152,6 +153,24 @@ def explain_why_cannot_run(file: Path) -> str:
         if file.name.lower().endswith(PYTHON_SUFFIXES) and re.match(r"\s*[!%]", error.text or ""):
             return f"la línea {error.lineno} {NOTEBOOK_MESSAGE}"
     return address.explain_hard_coded_address(file)
+
+
+def explain_namesakes(file: Path) -> str:
+    """Name the files, such as queue.py, that may hide a library from the program, or return "".
+
+    Such a file may be another student's program, which then runs in this one's place, or a module
+    that this one needs. The judge cannot tell which, so the file stays in the working copy.
+    """
+    folder = file.resolve().parent
+    modules = [path.name for path in folder.glob("*.py") if path.stem in LIBRARIES]
+    packages = {path.parent.name for path in folder.glob("*/__init__.py")} & LIBRARIES
+    names = sorted([*modules, *(f"{package}/" for package in packages)])
+    if not names or not file.name.lower().endswith(PYTHON_SUFFIXES):
+        return ""
+    return (
+        f"en su carpeta, un nombre puede ocultar un módulo de Python ({', '.join(names)}) y falsear"
+        " el veredicto: si el programa no necesita ese nombre, cámbialo y califica otra vez"
+    )
 
 
 def explain_error(output: str) -> str:
