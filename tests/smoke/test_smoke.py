@@ -150,6 +150,12 @@ def test_a_broker_that_stops_answering_midway_is_given_up(team):
 # ---------------------------------------------------------------- permissions
 
 
+def test_a_user_who_may_not_list_the_nodes_is_told_what_was_not_checked(user):
+    report = smoke(user())
+    [nodes] = [step for step in report.steps if step["step"] == "nodes"]
+    assert report.code == 0 and "monitoring" in nodes["detail"], report.printed
+
+
 def test_a_user_who_may_not_create_its_names_could_not_test(user):
     limited = user(configure="^(team\\.|user_events|.*_queue)")
     report = smoke(limited)

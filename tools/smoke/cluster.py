@@ -4,22 +4,23 @@ import re
 from urllib.error import HTTPError
 
 from common import exchange
-from queue_admin.findings import FAILED, NOT_CHECKED, Finding
+from queue_admin.findings import FAILED, NOT_CHECKED, OK, Finding
 from terminal.config import Settings
 from terminal.management import ManagementClient, segment
 from tools.brokers.readiness import check_disk_monitors
 
 UNAUTHORIZED = 401
+DISKS_NOT_CHECKED = "sin la etiqueta monitoring, no se ha comprobado si vigilan su disco"
 
 
 def check_nodes(client: ManagementClient, vhost: str) -> list[Finding]:
     """Return a finding for each node that is down, or may not watch its disk.
 
     Raises one of API_ERRORS."""
-    nodes = []
     try:
         nodes = client.request("GET", "nodes")
         down = {node["name"] for node in nodes if not node["running"]}
+        disks = check_disk_monitors(nodes)
     except HTTPError as error:
         if error.code != UNAUTHORIZED:
             raise
@@ -30,6 +31,7 @@ def check_nodes(client: ManagementClient, vhost: str) -> list[Finding]:
             detail = "este usuario no puede ver los nodos: le falta la etiqueta monitoring"
             return [Finding(NOT_CHECKED, "no_api", detail)]
         down = {node for queue in replicated for node in {*queue["members"]} - {*queue["online"]}}
+        disks = [] if down else [Finding(OK, "", DISKS_NOT_CHECKED)]
     return [
         Finding(
             FAILED,
@@ -38,7 +40,7 @@ def check_nodes(client: ManagementClient, vhost: str) -> list[Finding]:
             "Arráncalo: si cae la mayoría de los nodos, las colas quorum dejan de funcionar.",
         )
         for name in sorted(down)
-    ] + check_disk_monitors(nodes)
+    ] + disks
 
 
 def check_permissions(client: ManagementClient, vhost: str, settings: Settings) -> list[Finding]:
