@@ -13,6 +13,5 @@ findings            holds and prints the result of a check
 deletion            asks, and deletes queues (--reset, --remove)
 freeing             deletes the kit's queues, so that another program can use their names (--free)
 agreement           deletes no more than the question has named
-dead_letter_owners  says whose dead letters a deletion would lose
 foreign_bindings    protects other programs' bindings to the exchange
 """

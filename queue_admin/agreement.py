@@ -42,3 +42,13 @@ def why_kept(queues: list[str]) -> str:
         f"Han llegado más mensajes a {', '.join(queues)}, y por eso no se ha borrado: detén a"
         " quien publica y repite el comando."
     )
+
+
+def describe_dead_letters(count: int) -> str:
+    """Return the sentence about the dead letters of a deletion. Any service may share their queue.
+
+    They are not read, because that can reorder or delete them (docs/facts.md, broker 28 and 29)."""
+    return (
+        f"Mensajes fallidos: {count}. Puede haberlos de otros servicios: de quién son lo dice"
+        " python dead_letter_consumer.py --summary."
+    )

@@ -8,8 +8,8 @@ from functools import partial
 from terminal import cli, console
 from common import exchange
 from common.connection import Connection, connect
-from queue_admin import dead_letter_owners, diagrams, foreign_bindings, status, transit
-from queue_admin.agreement import Agreement, delete_agreed_queues, why_kept
+from queue_admin import diagrams, foreign_bindings, status, transit
+from queue_admin.agreement import Agreement, delete_agreed_queues, describe_dead_letters, why_kept
 from queue_admin.inspection import named_keys
 from queue_admin.queue_statistics import Management
 from queue_admin.status import Found
@@ -69,8 +69,7 @@ def delete_queues(
         with connect(options.settings) as connection:
             states = [state for state in look(connection) if state.ready is not None]
             if not force and _print_busy_queues(states):
-                if _count_dead_letters(options.settings, states):
-                    console.print_line(dead_letter_owners.HOW_TO_SEE)
+                _print_dead_letters(options.settings, states)
                 raise KitError(
                     "No se borra nada: esas colas tienen mensajes o consumidores. Para borrarlas"
                     " con todo, --force."
@@ -79,7 +78,7 @@ def delete_queues(
             is_covered = agreed is not None and _count_items_to_delete(states) <= agreed
             if options.yes or needs_no_question or is_covered:
                 if not is_covered:
-                    _print_unseen_losses(options.settings, states, is_agreed=True)
+                    _print_unseen_losses(options.settings, states)
                 return _delete_queues_and_report(
                     connection, states, with_arrivals=options.yes and force
                 )
@@ -88,7 +87,7 @@ def delete_queues(
             console.print_line("Las colas han cambiado desde la pregunta.", "warn")
         if of_others:
             console.print_line(of_others, "warn")
-        _print_unseen_losses(options.settings, states, is_agreed=False)
+        _print_unseen_losses(options.settings, states)
         _require_confirmation(states)
         agreed = _count_items_to_delete(states)
 
@@ -102,18 +101,18 @@ def _print_busy_queues(states: list[Found]) -> bool:
     return bool(busy)
 
 
-def _count_dead_letters(settings: Settings, states: list[Found]) -> int:
-    queue = settings.dead_letter_queue
-    return sum(state.ready or 0 for state in states if state.queue.name == queue)
-
-
-def _print_unseen_losses(settings: Settings, states: list[Found], is_agreed: bool) -> None:
+def _print_unseen_losses(settings: Settings, states: list[Found]) -> None:
     """Print what the counts do not tell about the messages that the deletion loses."""
     is_unchecked = any(state.is_retry and state.in_transit is None for state in states)
     if is_unchecked and settings.queue_type == "quorum":
         console.print_notice(transit.UNKNOWN)
-    if count := _count_dead_letters(settings, states):
-        console.print_notice(dead_letter_owners.describe(settings, count, is_agreed))
+    _print_dead_letters(settings, states)
+
+
+def _print_dead_letters(settings: Settings, states: list[Found]) -> None:
+    for state in states:
+        if state.queue.name == settings.dead_letter_queue and state.messages:
+            console.print_notice(describe_dead_letters(state.messages))
 
 
 def _require_confirmation(states: list[Found]) -> None:

@@ -7,7 +7,6 @@ from types import SimpleNamespace
 import pika
 import pytest
 
-from terminal import cli
 from common import ConfirmedChannel, PermanentError, Settings, Subscriber, connect, exchange
 from common.dead_letters import DeadLetters
 from common.errors import BrokerUnavailable
@@ -210,19 +209,19 @@ def fail_in_another_service(kit) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("queue_type", ["quorum", "classic"])
-def test_before_a_deletion_the_kit_says_whose_the_dead_letters_are(shop, queue_type):
+def test_before_a_deletion_the_kit_counts_the_dead_letters_and_names_the_summary(shop):
     fail_in_another_service(shop)
     dead_letter(shop)
     dead_letter(shop)
-    shop = shop.using(queue_type=queue_type)
-    owners = f"Mensajes fallidos en {DLQ}: 2 de email, 1 de invoices (fuera de CONSUMERS).\n"
-    assert "--summary" in shop.call(SETUP, "--reset").stdout
+    sentence = "Mensajes fallidos: 3. Puede haberlos de otros servicios"
+    assert "python dead_letter_consumer.py --summary" in shop.call(SETUP, "--reset").stdout
+    assert "invoices" in shop.call_ok(SCRIPT, "--summary").stdout
+    shop.wait_for_depth(DLQ, 3)
     declined = shop.call(SETUP, "--reset", "--force", typed="n\n")
-    assert declined.returncode == 1 and owners in declined.stdout.partition("¿Borrarlo")[0]
+    assert declined.returncode == 1 and sentence in declined.stdout.partition("¿Borrarlo")[0]
     assert shop.depth(DLQ) == 3
     deleted = shop.call_ok(SETUP, "--reset", "--force", "--yes").stdout
-    assert "2 de email, 1 de invoices" in deleted.partition("Colas borradas")[0]
+    assert sentence in deleted.partition("Colas borradas")[0]
 
 
 @pytest.mark.slow
@@ -240,15 +239,12 @@ def test_dead_letters_that_were_looked_at_a_moment_ago_are_counted_once(shop, mo
         assert status.look(connection, shop.settings, management)[0].messages == 1
 
 
-@pytest.mark.parametrize("has_api", [True, False], ids=["a delivery limit", "unknown policies"])
-def test_a_question_reads_no_dead_letter_that_a_look_could_delete(shop, has_api, monkeypatch):
-    policy = {"pattern": f"^{DLQ}$", "definition": {"delivery-limit": 1}}
-    shop.node.management.request("PUT", f"policies/{shop.vhost}/limit", policy)
+@pytest.mark.parametrize("answer", ["n\n", "\n", ""], ids=["no", "Enter", "end of input"])
+@pytest.mark.parametrize("flags", [["--reset", "--force"], ["--reset"], ["--free"]], ids=" ".join)
+def test_a_deletion_that_is_not_agreed_to_reads_no_dead_letter(shop, flags, answer):
     dead_letter(shop)
-    monkeypatch.setattr(cli, "confirm", lambda _: False)
-    asking = shop if has_api else shop.using(management="http://127.0.0.1:9")
-    declined = asking.call(SETUP, "--reset", "--force")
-    assert declined.returncode == 1 and "No se ha podido comprobar de quién" in declined.stdout
+    declined = shop.call(SETUP, *flags, typed=answer)
+    assert declined.returncode == 1 and "Mensajes fallidos: 1." in declined.stdout
     with shop.channel() as channel:
         assert channel.basic_get(DLQ)[0].redelivered is False
 

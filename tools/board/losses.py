@@ -12,8 +12,7 @@ from typing import Any, NamedTuple
 from common.connection import connect
 from common.exchange import DEAD_LETTER_QUEUE
 from dead_letter_admin import safe_reading
-from queue_admin import dead_letter_owners
-from queue_admin.agreement import Agreement
+from queue_admin.agreement import Agreement, describe_dead_letters
 from queue_admin.queue_statistics import Management
 from queue_admin.status import Found
 from terminal.config import ConfigError, Settings
@@ -55,7 +54,6 @@ class DeletionImpact:
     # AffectedItem.generation, by main queue
     generations: Counter[str] = field(default_factory=Counter)
     was_moving: bool = False  # messages moved while they were counted, so some count twice
-    dead_letter_owners: str = ""  # a sentence, if some dead letters are not the board's
 
     def make_message_item(self, queue: str, message_id: str = UNKNOWN_ID) -> AffectedItem:
         queue = main_queue(queue)
@@ -93,8 +91,8 @@ class DeletionImpact:
         text = f"Mensajes que se borran: {counts or 'ninguno'}."
         if unproven := sum(n for item, n in self.of_others.items() if item.kind == "message"):
             text += f" Mensajes que no constan como publicados por este tablero: {unproven}."
-        if self.dead_letter_owners:
-            text += f" {self.dead_letter_owners}"
+        if DEAD_LETTER_QUEUE in self.affected_queue_names("message"):
+            text += f" {describe_dead_letters(self.counts[DEAD_LETTER_QUEUE])}"
         if foreign := self.affected_queue_names("queue"):
             text += f" Se borran también colas que el kit no creó: {', '.join(foreign)}."
         if consumed := self.affected_queue_names("consumer"):
@@ -205,10 +203,6 @@ class MessageInventory:
                 channel = connection.channel()
                 losses = self._recount_by_reading_queues(channel, losses, readable)
                 channel.close()
-        needs_question = not losses.is_covered_by_consent(agreed)
-        if needs_question and DEAD_LETTER_QUEUE in readable and losses.taken[DEAD_LETTER_QUEUE]:
-            count = losses.counts[DEAD_LETTER_QUEUE]
-            losses.dead_letter_owners = dead_letter_owners.describe(settings, count)
         return losses
 
     def _estimate_from_queue_counts(
