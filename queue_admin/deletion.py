@@ -69,7 +69,7 @@ def delete_queues(
         with connect(options.settings) as connection:
             states = [state for state in look(connection) if state.ready is not None]
             if not force and _print_busy_queues(states):
-                _print_dead_letters(options.settings, states)
+                _print_unseen_losses(options.settings, states)
                 raise KitError(
                     "No se borra nada: esas colas tienen mensajes o consumidores. Para borrarlas"
                     " con todo, --force."
@@ -106,10 +106,6 @@ def _print_unseen_losses(settings: Settings, states: list[Found]) -> None:
     is_unchecked = any(state.is_retry and state.in_transit is None for state in states)
     if is_unchecked and settings.queue_type == "quorum":
         console.print_notice(transit.UNKNOWN)
-    _print_dead_letters(settings, states)
-
-
-def _print_dead_letters(settings: Settings, states: list[Found]) -> None:
     for state in states:
         if state.queue.name == settings.dead_letter_queue and state.messages:
             console.print_notice(describe_dead_letters(state.messages))

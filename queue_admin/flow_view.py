@@ -62,7 +62,7 @@ class Flow:
                         }
                         for state in states
                     ],
-                    "other_queues": [queue.as_json() for queue in others],
+                    "other_queues": self._management.other_queues_as_json(),
                 }
             )
         elif self._redraws:

@@ -163,10 +163,10 @@ class Inspection:
         return [unchecked]
 
     def _check_via_management_api(self, client: ManagementClient, vhost: str) -> list[Finding]:
-        self._listed = {queue["name"]: queue for queue in client.request("GET", f"queues/{vhost}")}
-        if self.counts.keys() - self._listed.keys():
-            self._listed = {}
+        listed = list_queues(client, vhost)
+        if self.counts.keys() - listed.keys():
             raise LookupError("this API belongs to another broker")
+        self._listed = listed
         settings = policy_settings(client, vhost, self._queues)
         bindings = _ExchangeBindings(client, vhost, self._settings)
         findings = self._check_bindings(bindings)
@@ -176,14 +176,17 @@ class Inspection:
         ]
         version = client.request("GET", "overview").get("rabbitmq_version", "")
         findings += policies.harmful(self._queues, settings, version)
+        obstacles = dict.fromkeys(self._answers.keys() - self.counts.keys(), transit.MISSING)
         for queue in self._queues:
             if answer := self.counts.get(queue.name):  # AMQP's count is newer than the API's
                 counts = self._listed[queue.name] | {"messages_ready": answer.message_count}
-                findings += policies.full(queue, settings[queue.name], counts)
-        listed = list(self._listed.values())
-        own = [queue for queue in listed if main_queue(queue["name"]) in self._settings.queues]
-        findings += transit.check(client, vhost, own)
-        others = other_queues.find(self._settings, bindings.queues, listed)
+                of_limits = policies.full(queue, settings[queue.name], counts)
+                findings += of_limits
+                if any(finding.status == FAILED for finding in of_limits):
+                    obstacles[queue.name] = transit.FULL
+        own = [listed[name] for name in listed if main_queue(name) in self._settings.queues]
+        findings += transit.check(client, vhost, own, obstacles)
+        others = other_queues.find(self._settings, bindings.queues, list(listed.values()))
         return findings + [queue.as_finding() for queue in others]
 
     def _check_bindings(self, bindings: "_ExchangeBindings") -> list[Finding]:
@@ -241,7 +244,7 @@ def _build_stopped_queue_finding(name: str) -> Finding:
 
 def _check_for_stuck_consumer(name: str, listed: dict[str, Any]) -> list[Finding]:
     unacked = listed.get("messages_unacknowledged")
-    if unacked is None:
+    if unacked is None or (unacked and not transit.has_statistics(listed)):
         detail = f"no se sabe si el consumidor de {name} avanza: faltan sus estadísticas"
         return [Finding(NOT_CHECKED, "statistics", detail)]
     if unacked and not listed.get("message_stats", {}).get("ack_details", {}).get("rate"):
@@ -251,6 +254,17 @@ def _check_for_stuck_consumer(name: str, listed: dict[str, Any]) -> list[Finding
         )
         return [Finding(WARNING, "stuck_consumer", detail, "Mira si está atascado.")]
     return []
+
+
+def list_queues(client: ManagementClient, vhost: str) -> dict[str, dict[str, Any]]:
+    """Return what the management API says of each queue, by name.
+
+    The counts are those of live_queues(), which a broker without statistics also has."""
+    listed = {queue["name"]: queue for queue in client.request("GET", f"queues/{vhost}")}
+    for queue in client.live_queues(vhost):
+        counts = {name: queue[name] for name in transit.COUNTS if isinstance(queue.get(name), int)}
+        listed.setdefault(queue["name"], queue).update(counts)
+    return listed
 
 
 def running_queues(client: ManagementClient, vhost: str) -> set[str]:

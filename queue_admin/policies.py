@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from common.exchange import Queue
-from queue_admin.findings import FAILED, Finding
+from queue_admin.findings import FAILED, NOT_CHECKED, Finding
 from terminal.management import ManagementClient
 
 LENGTH_LIMITS = {"max-length": "messages_ready", "max-length-bytes": "message_bytes_ready"}
@@ -187,19 +187,21 @@ def _rejects_publish_when_full(queue: Queue, settings: list[Setting]) -> bool:
 
 
 def full(queue: Queue, settings: list[Setting], counts: dict[str, Any]) -> list[Finding]:
-    """Return a finding if the queue is at a length limit, so that it refuses what is published."""
-    return [
-        Finding(
-            FAILED,
-            "full",
-            f"{queue.name} está llena ({setting.key} = {setting.value}, de la {setting.source}) y"
-            " no admite más mensajes",
-            "Arranca su consumidor, o pide a quien administra el broker que suba ese límite."
-            if setting.of_operator
-            else "Arranca su consumidor, o sube ese límite en la política.",
-        )
-        for setting in settings
-        if setting.key in LENGTH_LIMITS
-        and _rejects_publish_when_full(queue, settings)
-        and (counts.get(LENGTH_LIMITS[setting.key]) or 0) >= setting.value
-    ]
+    """Return a finding if the queue is at a length limit and so refuses messages, or may be."""
+    findings = []
+    for setting in settings:
+        if setting.key not in LENGTH_LIMITS or not _rejects_publish_when_full(queue, settings):
+            continue
+        length = counts.get(LENGTH_LIMITS[setting.key])
+        limit = f"{setting.key} = {setting.value}, de la {setting.source}"
+        if length is None and counts.get("messages_ready"):
+            detail = f"sin estadísticas no se sabe si {queue.name} está llena ({limit})"
+            findings.append(Finding(NOT_CHECKED, "statistics", detail))
+        elif (length or 0) >= setting.value:
+            detail = f"{queue.name} está llena ({limit}) y no admite más mensajes"
+            raise_limit = "sube ese límite en la política"
+            if setting.of_operator:
+                raise_limit = "pide a quien administra el broker que suba ese límite"
+            advice = f"Arranca su consumidor, o {raise_limit}."
+            findings.append(Finding(FAILED, "full", detail, advice))
+    return findings

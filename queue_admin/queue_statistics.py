@@ -9,7 +9,7 @@ from typing import Any
 from urllib.error import HTTPError
 
 from queue_admin import other_queues, transit
-from queue_admin.inspection import API_ERRORS, bindings_of
+from queue_admin.inspection import API_ERRORS, bindings_of, list_queues
 from terminal.config import Settings
 from terminal.management import ManagementClient, segment
 from terminal.urls import BrokerUrl
@@ -31,34 +31,31 @@ class Management:
         self.policies: dict[str, dict] = {}
         self.other_keys: dict[str, list[str]] = {}
         self.other_queues: list[other_queues.OtherQueue] = []
-        self._listed: list[dict[str, Any]] = []
-        self._live: dict[str, dict[str, Any]] = {}
-        self._answering = ""  # the URL whose API answered the last queues()
+        self._knows_bindings = False
+        self._listed: dict[str, dict[str, Any]] = {}
+        self._answering: tuple[ManagementClient, str] | None = None  # with its vhost
 
     def queues(self) -> dict[str, int | None]:
         """Return the number of unacked messages of each queue, or {} if no management API answers.
 
-        The numbers are some seconds old. None means that the broker has not counted yet."""
+        The numbers are some seconds old. None means that the broker has not told."""
         if time.monotonic() < self._ask_at:
             return {}
         for url in self._settings.urls:
             client = ManagementClient.for_settings(self._settings, url)
             vhost = segment(BrokerUrl(url).vhost)
             try:
-                answer = client.request(
-                    "GET",
-                    f"queues/{vhost}?columns=name,messages,consumers,exclusive,"
-                    "messages_unacknowledged,effective_policy_definition",
-                )
-                self._listed = answer
-                self._live = {queue["name"]: queue for queue in client.live_queues(vhost)}
+                self._listed = list_queues(client, vhost)
                 self.problem = ""
-                self._answering = url
+                self._answering = client, vhost
                 self.policies = {
-                    queue["name"]: queue.get("effective_policy_definition") or {}
-                    for queue in answer
+                    name: queue.get("effective_policy_definition") or {}
+                    for name, queue in self._listed.items()
                 }
-                return {queue["name"]: queue.get("messages_unacknowledged") for queue in answer}
+                return {
+                    name: queue.get("messages_unacknowledged")
+                    for name, queue in self._listed.items()
+                }
             except Exception as error:  # Any kind of server may answer at that address.
                 why = f"da {error.code}" if isinstance(error, HTTPError) else "no responde"
                 remedy = "--management-url"
@@ -68,24 +65,23 @@ class Management:
                     )
                 self.problem = f"Sin ack: no se sabe; {client.address} {why} ({remedy})."
         self._ask_at = time.monotonic() + ASK_AGAIN_S
-        self._answering = ""
+        self._answering = None
+        self._listed = {}
         return {}
 
     def total(self, queue: str) -> int:
         """After queues(), return all messages of the queue, counted together with its unacked."""
-        return sum(each.get("messages") or 0 for each in self._listed if each["name"] == queue)
+        return self._listed.get(queue, {}).get("messages") or 0
 
     def in_transit(self, queue: str) -> int | None:
         """After queues(), return the queue's messages in transit, or None if no API answered."""
-        return transit.count(self._live.get(queue, {})) if self._answering else None
+        return transit.count(self._listed.get(queue, {})) if self._answering else None
 
     def overdue(self, queue: str) -> int | None:
         """Like in_transit(), but count only the messages that have stayed so for some seconds."""
         if self._answering:
-            client = ManagementClient.for_settings(self._settings, self._answering)
-            vhost = segment(BrokerUrl(self._answering).vhost)
             with suppress(*API_ERRORS):
-                return transit.count_overdue(client, vhost, self._live.get(queue, {}))
+                return transit.count_overdue(*self._answering, self._listed.get(queue, {}))
         return None
 
     def bound_queues(self) -> set[str] | None:
@@ -95,11 +91,16 @@ class Management:
         `other_queues`: the bound queues that are not the kit's."""
         self.other_keys = {}
         self.other_queues = []
+        self._knows_bindings = False
         if self._answering:
-            client = ManagementClient.for_settings(self._settings, self._answering)
-            vhost = segment(BrokerUrl(self._answering).vhost)
             with suppress(*API_ERRORS):
-                bound, self.other_keys = bindings_of(client, vhost, self._settings)
-                self.other_queues = other_queues.find(self._settings, self.other_keys, self._listed)
+                bound, self.other_keys = bindings_of(*self._answering, self._settings)
+                listed = list(self._listed.values())
+                self.other_queues = other_queues.find(self._settings, self.other_keys, listed)
+                self._knows_bindings = True
                 return bound
         return None
+
+    def other_queues_as_json(self) -> list[dict[str, Any]] | None:
+        """After bound_queues(), return `other_queues` for JSON, or None if they are unknown."""
+        return [queue.as_json() for queue in self.other_queues] if self._knows_bindings else None

@@ -16,7 +16,7 @@ def print_queues(connection: Connection, options: Namespace) -> None:
     management = Management(options.settings)
     states = status.look(connection, options.settings, management)
     if options.json or options.show == "json":
-        others = [queue.as_json() for queue in management.other_queues]
+        others = management.other_queues_as_json()
         return console.print_json(diagrams.as_json(states) | {"other_queues": others})
     if options.dry_run:
         lines = [

@@ -1,12 +1,14 @@
 """The kit's queues on the broker: which exist, how many messages they hold, and what differs."""
 
 import sqlite3
+import time
 from contextlib import closing, suppress
 from dataclasses import dataclass
 
 from pika.exceptions import ChannelClosedByBroker
 
 from common import exchange
+from common.connection import Connection
 from ecomarket import CONSUMERS
 from ecomarket._sqlite_uri import sqlite_uri
 from queue_admin.findings import FAILED, Finding
@@ -14,6 +16,9 @@ from queue_admin.inspection import Inspection, ask
 from queue_admin.queue_statistics import Management
 from terminal.config import EXCHANGE, Settings
 from terminal.ownership import Probe
+
+_NEXT_COUNT_S = 12  # The broker counts a quorum queue every 5 s, or later if it is busy.
+_POLL_S = 0.5
 
 
 @dataclass(frozen=True)
@@ -52,8 +57,23 @@ def look(
     """Return the current state of each queue of the topology, without changing anything.
 
     Retry queues of other RETRY_DELAYS are included if the management API lists them, or a consumer
-    has recorded their delay. With `surely`, count with sure_depth(). With `only`, look at that
-    consumer's queue instead of the kit's queues."""
+    has recorded their delay. With `only`, look at that consumer's queue instead of the kit's.
+
+    With `surely`, a queue is empty only if sure_depth() and the management API both say so. What
+    only the API has counted was either consumed since, or has expired and is in transit. The
+    broker's next count tells which, so this waits for it."""
+    ends_at = time.monotonic() + _NEXT_COUNT_S
+    while True:
+        states = _look_once(connection, settings, management, surely, only)
+        agree = all(state.in_transit == management.in_transit(state.queue.name) for state in states)
+        if agree or time.monotonic() > ends_at:
+            return states
+        time.sleep(_POLL_S)
+
+
+def _look_once(
+    connection: Connection, settings: Settings, management: Management, surely: bool, only: str
+) -> list[Found]:
     queues = (only,) if only else settings.queues
     unacked = management.queues()
     others = _read_recorded_retry_delays(settings, queues) | {
@@ -71,6 +91,9 @@ def look(
             # A look at the dead letters holds them for a moment. The API still counts them as
             # unacked when they are ready again.
             held = min(held, max(0, management.total(queue.name) - ready))
+        in_transit = management.in_transit(queue.name)
+        if surely and counts == (0, 0) and not (held or in_transit):
+            in_transit = management.total(queue.name) or in_transit
         if bound is not None:
             is_bound: bool | None = queue.name in bound
         else:  # AMQP cannot show a binding
@@ -86,7 +109,7 @@ def look(
                 key=settings.keys_of(queue.name)[0],
                 keys=settings.keys_of(queue.name),
                 other_keys=tuple(management.other_keys.get(queue.name, ())),
-                in_transit=management.in_transit(queue.name),
+                in_transit=in_transit,
             )
         )
     return [state for state in states if state.ready is not None or not state.other]

@@ -11,8 +11,10 @@ from common import ConfirmedChannel, PermanentError, Settings, Subscriber, conne
 from common.dead_letters import DeadLetters
 from common.errors import BrokerUnavailable
 from queue_admin import status, transit
+from queue_admin.inspection import list_queues
 from queue_admin.other_queues import OtherQueue
 from queue_admin.queue_statistics import Management
+from terminal.management import ManagementClient
 from tests.support.dead_letters import DLQ, SCRIPT, dead_letter
 from tests.support.edited_kit import EditedKit
 from tests.support.kit import failed_headers
@@ -42,6 +44,30 @@ def in_transit(kit) -> int | None:
     return next(queue["in_transit"] for queue in shown(kit)["queues"] if queue["name"] == RETRY)
 
 
+def switch_off_statistics(monkeypatch) -> None:
+    """With this parameter, the broker answers as it does with management.disable_stats."""
+    request = ManagementClient.request
+
+    def without_statistics(client, method, path, *more):
+        if method == "GET" and "disable_stats" not in path:
+            path += f"{'&' if '?' in path else '?'}disable_stats=true"
+        return request(client, method, path, *more)
+
+    monkeypatch.setattr(ManagementClient, "request", without_statistics)
+
+
+def limit(kit, queue: str, definition: dict) -> None:
+    policy = {"pattern": f"^{queue}$", "definition": definition}
+    kit.node.management.request("PUT", f"policies/{kit.vhost}/limit", policy)
+
+
+def wait_for_api_count(kit, queue: str, ready: int) -> None:
+    def count() -> int:
+        return list_queues(kit.node.management, kit.vhost)[queue].get("messages_ready")
+
+    wait_until(lambda: count() == ready, "the broker's next count")
+
+
 # ---------------------------------------------------------------- a retry that has not moved
 
 
@@ -65,6 +91,7 @@ def test_an_expired_retry_that_has_not_moved_is_counted_everywhere(shop, monkeyp
     checked = shop.call(SETUP, "--check")
     assert f"✘ {RETRY} tiene reintentos atascados (1)" in checked.stdout
     assert "✔" not in checked.stdout and "--reset" not in checked.stderr
+    assert "Falta loyalty_queue." in checked.stderr and "reinicia" not in checked.stderr
 
     monkeypatch.setenv("RABBITMQ_MANAGEMENT_URL", shop.management)
     monkeypatch.setattr(demo_queues, "EXIT_TIMEOUT_S", 0)
@@ -74,8 +101,69 @@ def test_an_expired_retry_that_has_not_moved_is_counted_everywhere(shop, monkeyp
     [student] = fetch_student_statuses(shop.node.management, [Student("Ana", shop.vhost, "")])
     assert student.waiting == 1
 
+    shop.declare()
+    advice = " ".join(shop.call(SETUP, "--check").stderr.split())
+    assert advice.startswith("Repite la comprobación") and "reinicia el broker" in advice
+    switch_off_statistics(monkeypatch)
+    unchecked = shop.call(SETUP, "--check")
+    assert unchecked.returncode == 3 and f"atascados los reintentos de {RETRY}" in unchecked.stdout
+
     assert in_transit(shop) == 1
     assert "mensajes: 1." in shop.call_ok(SETUP, "--reset", "--yes", "--force").stdout
+
+
+@pytest.mark.slow
+@pytest.mark.any_broker
+def test_a_retry_that_has_expired_since_the_last_count_is_not_deleted(kit):
+    """A negative acknowledgement sends it on its way at a known time, as its expiry would."""
+    shop, retry = kit.with_api().using(delays="600"), "loyalty_queue.retry.600s"
+    shop.declare()
+    shop.publish_event(queue=retry)
+    with shop.channel() as channel:
+        channel.queue_delete("loyalty_queue")
+        wait_for_api_count(shop, retry, 1)
+        channel.basic_nack(channel.basic_get(retry)[0].delivery_tag, requeue=False)
+    refused = shop.call(SETUP, "--reset", "--yes")
+    assert refused.returncode == 1 and "en tránsito: 1" in refused.stdout
+
+
+@pytest.mark.slow
+@pytest.mark.any_broker
+def test_a_queue_that_was_emptied_since_the_last_count_is_reset_without_force(shop):
+    shop.publish_event(queue="email_queue")
+    wait_for_api_count(shop, "email_queue", 1)
+    with shop.channel() as channel:
+        channel.queue_purge("email_queue")
+    assert "mensajes: 0." in shop.call_ok(SETUP, "--reset", "--yes").stdout
+
+
+@pytest.mark.slow
+@pytest.mark.any_broker
+def test_retries_that_wait_for_a_full_queue_get_no_advice_to_restart(shop):
+    limit(shop, "loyalty_queue", {"max-length": 1})
+
+    def is_refused() -> bool:
+        try:
+            shop.publish_event(queue="loyalty_queue")
+        except pika.exceptions.NackError:
+            return True
+        return False
+
+    wait_until(is_refused, "a full queue")
+    shop.publish_event(queue=RETRY)
+    wait_until(lambda: "atascados (1)" in shop.call(SETUP, "--check").stdout, "an overdue retry")
+    advice = shop.call(SETUP, "--check").stderr
+    assert "loyalty_queue está llena." in advice and "reinicia" not in advice
+
+
+def test_without_statistics_a_limit_in_bytes_is_said_to_be_unchecked(shop, monkeypatch):
+    limit(shop, "email_queue", {"max-length-bytes": 10})
+    switch_off_statistics(monkeypatch)
+    assert shop.call(SETUP, "--check").returncode == 0  # An empty queue is not full.
+    shop.publish_event(queue="email_queue")
+    shop.wait_for_depth("email_queue", 1)
+    checked = shop.call(SETUP, "--check")
+    assert checked.returncode == 3 and "no se sabe si email_queue está llena" in checked.stdout
 
 
 @pytest.mark.parametrize(
@@ -104,10 +192,11 @@ def test_only_messages_that_stay_in_transit_are_overdue(oldest_first, overdue):
 
 def test_without_the_management_api_stalled_retries_are_said_to_be_unchecked(kit):
     kit.declare()
-    assert in_transit(kit) is None
+    assert in_transit(kit) is None and shown(kit)["other_queues"] is None
     for flags in ("--show", "text"), ("--free",):
         assert "no se ha comprobado si hay reintentos" in kit.call_ok(SETUP, *flags).stdout
     assert "reintentos" not in kit.with_api().call_ok(SETUP).stdout
+    assert shown(kit.with_api())["other_queues"] == []
 
 
 def test_the_retry_queues_of_earlier_delays_pass_the_check(shop):
