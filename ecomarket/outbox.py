@@ -89,15 +89,23 @@ class Outbox(StateFile):
             self._add_under_free_id(message)
 
     def _add_under_free_id(self, message: Message) -> None:
-        row = self.db.execute(f"{_ROWS} WHERE event_id = ?", [message.outbox_id]).fetchone()
-        if row and _is_same_message(row, message):
+        row = self._row_of(message)
+        is_taken = row is not None or message.outbox_id in self._replaced_ids
+        while is_taken and not (row and _is_same_message(row, message)):
+            # Each try of this message arrives at the same id, and so replaces the previous try.
+            name = f"{message.outbox_id} {_content_of(message)}"
+            message.outbox_id = str(uuid.uuid5(uuid.NAMESPACE_OID, name))
+            row = self._row_of(message)
+            is_taken = row is not None
+        if row:
             self._replaced_ids.add(message.outbox_id)
             self.db.execute("DELETE FROM envelopes WHERE event_id = ?", [message.outbox_id])
         else:
-            if row or message.outbox_id in self._replaced_ids:
-                message.outbox_id = str(uuid.uuid4())
             self._insert("unconfirmed", [(message.outbox_id, message.body)])
         self._insert("envelopes", [_envelope_of(message)])
+
+    def _row_of(self, message: Message) -> tuple[Any, ...] | None:
+        return self.db.execute(f"{_ROWS} WHERE event_id = ?", [message.outbox_id]).fetchone()
 
     def _insert(self, table: str, rows: list[tuple[Any, ...]]) -> None:
         """Use one statement for all rows. After each statement, this thread waits for pika's."""
@@ -162,22 +170,32 @@ def _message_of(row: tuple[Any, ...]) -> Message:
 
 
 def _is_same_message(row: tuple[Any, ...], message: Message) -> bool:
-    """Return whether the message differs from that of the row in nothing but its timestamp."""
     _, body, exchange, key, encoded, mandatory = row
-    if body != message.body:
-        return False
     if encoded is None:  # The row has no envelope, so its id and its body are all there is.
-        return True
-    _, new_exchange, new_key, new_encoded, new_mandatory = _envelope_of(message)
-    is_same_route = (exchange, key, mandatory) == (new_exchange, new_key, new_mandatory)
-    return is_same_route and _without_timestamp(encoded) == _without_timestamp(new_encoded)
+        return body == message.body
+    return _content(body, exchange, key, encoded, mandatory) == _content_of(message)
 
 
-def _without_timestamp(encoded: bytes) -> list[bytes]:
+def _content_of(message: Message) -> tuple[Any, ...]:
+    _, *envelope = _envelope_of(message)
+    return _content(message.body, *envelope)
+
+
+def _content(
+    body: bytes, exchange: str, key: str, encoded: bytes, mandatory: int
+) -> tuple[Any, ...]:
+    """Return what tells two messages apart: all but their timestamps and their headers' order."""
     decoded = pika.BasicProperties()
     decoded.decode(bytes(encoded))
     decoded.timestamp = None
-    return decoded.encode()
+    decoded.headers = _sorted_tables(decoded.headers)
+    return body, exchange, key, decoded.encode(), mandatory
+
+
+def _sorted_tables(value: Any) -> Any:
+    if isinstance(value, dict):  # A name that is not UTF-8 is bytes.
+        return {name: _sorted_tables(value[name]) for name in sorted(value, key=repr)}
+    return [_sorted_tables(item) for item in value] if isinstance(value, list) else value
 
 
 def _envelope_of(message: Message) -> tuple[Any, ...]:

@@ -22,7 +22,7 @@ THREADS = 8
 
 
 class Content(NamedTuple):
-    """All that tells two messages apart. Their timestamps do not."""
+    """All that tells two messages apart. Their timestamps and their headers' order do not."""
 
     queue: str
     id: str
@@ -68,17 +68,17 @@ class Publisher:
     def draw(self, queues=(QUEUE, QUEUE, LATE_QUEUE)):
         values = queues, "ab", (b"1", b"1", b"2"), ("sms", "push"), ("Paid", "Paid", "Sent")
         content = Content(*map(self.random.choice, values))
-        properties = {
-            "headers": {"medium": content.medium},
-            "type": content.type,
-            "timestamp": self.random.randint(1, 3),
-        }
         self.published.add(content)
-        return content, properties
+        return content, self.draw_properties(content)
 
-    def send_one(self, channel):
-        content, properties = self.draw()
-        sent = pika.BasicProperties(message_id=content.id, **properties)
+    def draw_properties(self, content):
+        headers = self.random.sample([("medium", content.medium), ("shop", "north")], 2)
+        timestamp = self.random.randint(1, 3)
+        return {"headers": dict(headers), "type": content.type, "timestamp": timestamp}
+
+    def send_one(self, channel, content=None):
+        content = content or self.draw()[0]
+        sent = pika.BasicProperties(message_id=content.id, **self.draw_properties(content))
         channel.basic_publish("", content.queue, content.body, sent, mandatory=True)
         self.unconfirmed[content] += 1
 
@@ -94,6 +94,22 @@ class Publisher:
             for _ in range(10):
                 self.send_one(channel)
         self.proxy.refuses = False
+
+    def repeat_over_two_outages(self):
+        """Under one new id, each of two messages is tried until the broker is back."""
+        new_id = f"order-{len(self.published)}"
+        for body in b"paid", b"shipped":
+            content = Content(QUEUE, new_id, body, "sms", "Paid")
+            self.published.add(content)
+            self.proxy.refuses = True
+            for _ in range(self.random.randint(1, 3)):
+                with self.channel(give_up=lambda: True) as channel:
+                    self.send_one(channel, content)
+            self.proxy.refuses = False
+            with self.channel(timeout_s=60) as channel:
+                self.send_one(channel, content)
+                self.note(*next(channel.answers(0)))
+            self.unconfirmed[content] = 0  # The confirm is that of all its tries.
 
     def publish_and_take_answers_in_turn(self):
         with self.channel(timeout_s=60) as channel:
@@ -142,6 +158,7 @@ def test_each_distinct_message_arrives_and_no_confirmed_one_stays_stored(kit, se
         publisher = Publisher(kit, proxy, shared, seed)
         steps = [
             publisher.publish_during_an_outage,
+            publisher.repeat_over_two_outages,
             publisher.publish_and_take_answers_in_turn,
             publisher.publish_from_threads,
             publisher.resume,

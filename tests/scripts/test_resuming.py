@@ -134,6 +134,16 @@ def test_the_second_confirm_of_a_shared_row_does_not_remove_a_later_message(kit,
     assert [message.body for message in outbox.messages()] == [b"later"]
 
 
+def test_a_message_does_not_replace_another_that_has_taken_over_its_row(kit, outbox):
+    first = to("user_events")
+    second = ("", QUEUE, *first[2:])  # Its id is taken, so its row gets another.
+    keep(kit, outbox, first, second)
+    list(outbox.left())
+    keep(kit, outbox, first, ("", "other", *first[2:]))  # These take over the two rows.
+    keep(kit, outbox, second)
+    assert sorted(message.routing_key for message in outbox.messages()) == ["", QUEUE, "other"]
+
+
 def test_a_message_that_is_written_twice_has_one_row(kit, outbox):
     message = to("user_events")
     keep(kit, outbox, message)

@@ -294,7 +294,7 @@ GUARDS = [
     Guard(
         promise="Two different messages with one id do not share a row.",
         file="ecomarket/outbox.py",
-        text="message.outbox_id = str(uuid.uuid4())",
+        text="message.outbox_id = str(uuid.uuid5(uuid.NAMESPACE_OID, name))",
         broken="return",
         test=RESUME
         + "test_the_confirm_for_one_key_leaves_the_same_event_for_another_key_in_the_outbox",
@@ -302,10 +302,17 @@ GUARDS = [
     Guard(
         promise="A message with another header does not replace a row.",
         file="ecomarket/outbox.py",
-        text=" and _without_timestamp(encoded) == _without_timestamp(new_encoded)",
-        broken="",
+        text="key, decoded.encode(), mandatory",
+        broken="key, mandatory",
         test="tests/ecomarket/test_outbox_model.py::"
         "test_each_distinct_message_arrives_and_no_confirmed_one_stays_stored",
+    ),
+    Guard(
+        promise="A row whose id is made from its content is compared before it is replaced.",
+        file="ecomarket/outbox.py",
+        text="is_taken = row is not None\n",
+        broken="is_taken = False\n",
+        test=RESUME + "test_a_message_does_not_replace_another_that_has_taken_over_its_row",
     ),
     Guard(
         promise="The second confirm of a row does not remove a later message with its id.",
