@@ -152,7 +152,8 @@ class Database:
                     if fault:
                         raise
                 # After its first write, a transaction has the lock of its own file.
-                if is_lock_error(error) and self._db.total_changes == changes_before:
+                has_no_lock = self._db.total_changes == changes_before
+                if has_no_lock and is_lock_error(error) and not isinstance(error, StateError):
                     locked = _LockedError(
                         f"No se puede usar {self._path}, u otro archivo de SQLite que abra el"
                         " script: otro programa lo tiene bloqueado (database is locked): ciérralo,"

@@ -430,6 +430,20 @@ def test_the_lock_of_a_programs_own_file_is_caught_as_either_error(tmp_path, cau
     assert vars(raised.value).items() >= vars(raised.value.__cause__).items()
 
 
+def test_in_nested_transactions_the_error_names_the_file_that_is_locked(tmp_path, monkeypatch):
+    monkeypatch.setattr("ecomarket.database._LOCK_TIMEOUT_S", 0)
+    tables = "CREATE TABLE IF NOT EXISTS t (n);"
+    with (
+        closing(Database(tmp_path, "orders.db", tables)) as orders,
+        closing(Database(tmp_path, "stock.db", tables)) as stock,
+        closing(sqlite3.connect(tmp_path / "stock.db")) as holder,
+    ):
+        holder.execute("BEGIN IMMEDIATE")
+        with pytest.raises(StateError) as raised, orders.transaction(), stock.transaction() as db:
+            db.execute("INSERT INTO t VALUES (1)")
+    assert "stock.db" in str(raised.value) and "orders.db" not in str(raised.value)
+
+
 def test_a_lock_that_ends_just_after_the_wait_for_it_is_still_reported_as_one(
     tmp_path, monkeypatch
 ):
