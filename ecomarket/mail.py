@@ -28,6 +28,7 @@ from ecomarket._mail_format import id_of as id_of
 from ecomarket.database import NO_DATA_LOST
 from ecomarket.events import EMAIL, Event
 from ecomarket.smtplib_host import keep_host
+from terminal._certificates import describe_certificate_error
 from terminal.config import ROOT, SMTP_PORTS, ConfigError, dotenv, masked
 from terminal.problems import describe
 from terminal.urls import LOCAL_HOSTS
@@ -52,7 +53,8 @@ _ANNOUNCE_WAIT_S = 3
 _WATCH_S = 0.2
 _START_MAIL_INPUT = 354
 # Without a name, smtplib would look this machine's up, which may take seconds for each message.
-HELLO = "[127.0.0.1]"  # _connect() replaces it.
+_DEFAULT_HELLO = "[127.0.0.1]"  # _connect() replaces it with the connection's address.
+HELLO = _DEFAULT_HELLO
 # The reasons of OpenSSL for an answer that is not TLS. An old Python has no name for the newest.
 _NOT_TLS = "WRONG_VERSION_NUMBER", "UNKNOWN_PROTOCOL", "RECORD_LAYER_FAILURE", None
 # Those for a server whose versions or ciphers of TLS this Python does not accept, or the reverse
@@ -66,6 +68,10 @@ _OTHER_TLS = (
 )
 _REPLY_PREFIX = "el servidor de correo contesta"
 _PORT_ADVICE = "smtps:// suele ir con el puerto 465, y smtp:// con el 587"
+_HOW_TO_TRUST = (
+    "pon en SSL_CERT_FILE, en .env, la ruta de un archivo PEM con el certificado de quien lo hizo."
+    " Si ya está puesta, comprueba que ese archivo existe y se puede leer"
+)
 
 
 class MailNotSent(Exception):
@@ -198,7 +204,8 @@ class _SmtpSession:
         """Connect and read the greeting. SMTP.connect() would not tell which of them has failed."""
         port = self._url.port or SMTP_PORTS[self._url.scheme]
         self._server.sock = socket.create_connection((self._host, port), TIMEOUT_S)
-        self._server.local_hostname = _address_literal(self._server.sock)
+        if HELLO == _DEFAULT_HELLO:
+            self._server.local_hostname = _address_literal(self._server.sock)
         if self._url.scheme == "smtps":
             self._step = _SmtpStep.TLS
             context = _tls_context()
@@ -271,12 +278,8 @@ class _SmtpSession:
     def _build_connection_error(self, error: Exception) -> Exception:
         """Return the error to raise for a session that has ended without a reply."""
         if isinstance(error, ssl.SSLCertVerificationError):
-            return ConfigError(
-                f"{self._name} tiene un certificado que no vale ({error.verify_message}): usa en"
-                " SMTP_URL el nombre para el que se hizo, o pon en SSL_CERT_FILE, en .env, la ruta"
-                " de un archivo PEM con el certificado de quien lo firmó. Si ya está puesta,"
-                " comprueba que ese archivo existe y se puede leer."
-            )
+            why = describe_certificate_error(error, "SMTP_URL", _HOW_TO_TRUST)
+            return ConfigError(f"{self._name} tiene un certificado que no vale: {why}.")
         # smtplib raises an error of its own for a timeout.
         cause = error.__context__ if isinstance(error.__context__, TimeoutError) else error
         if self._step is _SmtpStep.CONNECTION:

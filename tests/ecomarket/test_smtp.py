@@ -6,8 +6,10 @@ import email.policy
 import itertools
 import json
 import shutil
+import smtplib
 import socket
 import sqlite3
+import ssl
 import threading
 import time
 from contextlib import closing, suppress
@@ -597,6 +599,39 @@ def test_a_sender_that_the_server_refuses_stops_the_consumer_and_the_event_stays
 )
 def test_the_sender_is_the_account_if_it_is_an_address(user, sender):
     assert mail.sender(f"smtp://{user}:x@h") == sender
+
+
+@pytest.mark.parametrize(
+    "code, advice",
+    [(10, "ha caducado"), (62, "en SMTP_URL el nombre"), (92, "RFC 5280"), (20, "SSL_CERT_FILE")],
+    ids=["expired", "of another server", "a lax authority", "an unknown authority"],
+)
+def test_the_advice_about_a_certificate_follows_its_cause(
+    server_replying, monkeypatch, code, advice
+):
+    def reject(*_, **__):
+        error = ssl.SSLCertVerificationError()
+        error.verify_code, error.verify_message = code, "the reason"
+        raise error
+
+    monkeypatch.setattr(ssl.SSLContext, "wrap_socket", reject)
+    with pytest.raises(ConfigError, match=advice) as raised:
+        mail.send(server_replying().replace("smtp:", "smtps:"), EVENT)
+    assert ("SSL_CERT_FILE" in str(raised.value)) == (advice == "SSL_CERT_FILE")
+
+
+def test_a_program_can_name_itself_to_the_server(server_replying, monkeypatch):
+    commands = []
+    putcmd = smtplib.SMTP.putcmd
+
+    def record(server, *command):
+        commands.append(command)
+        putcmd(server, *command)
+
+    monkeypatch.setattr(smtplib.SMTP, "putcmd", record)
+    monkeypatch.setattr(mail, "HELLO", "shop.example")
+    mail.send(server_replying(), EVENT)
+    assert commands[0] == ("ehlo", "shop.example")
 
 
 def test_an_untrusted_certificate_receives_no_password(kit, tls_server, monkeypatch):
