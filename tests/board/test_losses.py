@@ -81,10 +81,11 @@ def yes(board, request, question):
     return board.page.reply(**request, sure=True, asked=question["asked"])
 
 
-def test_the_question_says_whose_the_dead_letters_are(beside):
+def test_the_question_counts_the_dead_letters_and_names_the_summary(beside):
     kit, board = beside
     dead_letter(kit, "loyalty")
-    assert "1 de loyalty." in board.page.reply(**PREPARE)["question"]
+    question = board.page.reply(**PREPARE)["question"]
+    assert "Mensajes fallidos: 1." in question and "--summary" in question
     kit.wait_for_depth(DEAD_LETTER_QUEUE, 1)
 
 

@@ -22,6 +22,7 @@ from tests.support.refusals import SETUP
 from tests.support.smoke import smoke
 from tests.support.waiting import wait_until
 from tools.brokers import demo_queues
+from tools.brokers.sync_channel import Refused
 from tools.classroom.accounts import Student
 from tools.classroom.status import fetch_student_statuses
 from tools.trace.listing import fetch_topology
@@ -91,7 +92,7 @@ def test_an_expired_retry_that_has_not_moved_is_counted_everywhere(shop, monkeyp
     checked = shop.call(SETUP, "--check")
     assert f"✘ {RETRY} tiene reintentos atascados (1)" in checked.stdout
     assert "✔" not in checked.stdout and "--reset" not in checked.stderr
-    assert "Falta loyalty_queue." in checked.stderr and "reinicia" not in checked.stderr
+    assert checked.stderr.startswith("Repite la comprobación") and "reinicia" in checked.stderr
 
     monkeypatch.setenv("RABBITMQ_MANAGEMENT_URL", shop.management)
     monkeypatch.setattr(demo_queues, "EXIT_TIMEOUT_S", 0)
@@ -101,9 +102,11 @@ def test_an_expired_retry_that_has_not_moved_is_counted_everywhere(shop, monkeyp
     [student] = fetch_student_statuses(shop.node.management, [Student("Ana", shop.vhost, "")])
     assert student.waiting == 1
 
+    with shop.channel() as channel:
+        channel.queue_delete("loyalty_queue")
+    advice = shop.call(SETUP, "--check").stderr
+    assert "Falta loyalty_queue." in advice and "reinicia" not in advice
     shop.declare()
-    advice = " ".join(shop.call(SETUP, "--check").stderr.split())
-    assert advice.startswith("Repite la comprobación") and "reinicia el broker" in advice
     switch_off_statistics(monkeypatch)
     unchecked = shop.call(SETUP, "--check")
     assert unchecked.returncode == 3 and f"atascados los reintentos de {RETRY}" in unchecked.stdout
@@ -145,7 +148,7 @@ def test_retries_that_wait_for_a_full_queue_get_no_advice_to_restart(shop):
     def is_refused() -> bool:
         try:
             shop.publish_event(queue="loyalty_queue")
-        except pika.exceptions.NackError:
+        except Refused:
             return True
         return False
 
