@@ -603,8 +603,13 @@ def test_the_sender_is_the_account_if_it_is_an_address(user, sender):
 
 @pytest.mark.parametrize(
     "code, advice",
-    [(10, "ha caducado"), (62, "en SMTP_URL el nombre"), (92, "RFC 5280"), (20, "SSL_CERT_FILE")],
-    ids=["expired", "of another server", "a lax authority", "an unknown authority"],
+    [
+        pytest.param(10, "ha caducado", id="expired"),
+        pytest.param(62, "en SMTP_URL el nombre", id="of another server"),
+        pytest.param(92, "RFC 5280", id="a lax authority"),
+        pytest.param(66, "the reason", id="a weak key"),
+        pytest.param(20, "SSL_CERT_FILE", id="an unknown authority"),
+    ],
 )
 def test_the_advice_about_a_certificate_follows_its_cause(
     server_replying, monkeypatch, code, advice
