@@ -639,6 +639,17 @@ def test_after_heavy_traffic_only_the_copies_with_a_certain_location_stay(wire):
     [gone] = [step for step in wire.steps if step.state == GONE]
     assert (gone.place, gone.message) == ("queue:email_queue", later.id)
     wire.settle(email, tag)
+    assert (wire.steps[-1].message, wire.steps[-1].reason) == (message.id, UNKNOWN)
+
+
+@pytest.mark.parametrize("unseen_publishes, state", [(1, GONE), (0, DONE)])
+def test_an_ack_gets_no_tick_if_its_failed_copy_may_have_gone_unseen(wire, unseen_publishes, state):
+    email = wire.consume("email")
+    tag = wire.deliver(email, "email_queue", event_message())
+    wire.handle(events.TrafficCounted, 0, unseen_publishes, 20, 20)
+    wire.settle(email, tag)
+    assert wire.steps[-1].state == state
+    wire.settle(email, wire.deliver(email, "email_queue", event_message()))
     assert wire.steps[-1].state == DONE
 
 

@@ -3,7 +3,7 @@
 from common.retry import attempt_of, replays_of
 from tools.trace import departures, risks, sentences
 from tools.trace.copies import MessageCopy
-from tools.trace.entries import AUTO_ACKED, DEAD, DONE, DUPLICATE, GONE
+from tools.trace.entries import AUTO_ACKED, DEAD, DONE, DUPLICATE, GONE, UNKNOWN
 from tools.trace.inference import BrokerReconciler
 from tools.trace.process import ClientProcess
 from tools.trace.state import TrackerState
@@ -155,6 +155,9 @@ class DeliveryTracker:
         state = self._state
         if copy.ack_outcome:
             state.finish_tracking(copy, *copy.ack_outcome, at)
+        elif copy.since <= state.unseen_publish_at:  # That may have been its retry or dead letter.
+            why = sentences.describe_ack_in_heavy_traffic(process.name)
+            state.finish_tracking(copy, GONE, why, at, UNKNOWN)
         elif state.topology.is_stream(copy.queue):
             state.finish_tracking(
                 copy, DONE, sentences.describe_stream_ack(process.name, copy.queue), at

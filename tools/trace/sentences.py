@@ -185,6 +185,10 @@ def describe_ack(program: str, queue: str) -> str:
     return f"{program} da el ack, y el broker lo borra de {queue}."
 
 
+def describe_ack_in_heavy_traffic(program: str) -> str:
+    return f"{program} da el ack. Con tantos mensajes, no se ha visto si antes pidió un reintento."
+
+
 def describe_stream_ack(program: str, queue: str) -> str:
     return f"{program} da el ack. {describe_kept_in_stream(queue)}"
 

@@ -63,6 +63,7 @@ class TrackerState:
         self.subjects = EventSummaryCache()
         self.broker = "up"  # Snapshot.broker
         self.rates: dict[str, float] = {}  # Snapshot.rates; empty unless the traffic is too heavy.
+        self.unseen_publish_at = -math.inf  # When a publish was last only counted.
         self.ours = set[int]()  # Ids of the processes that the board started.
         self.slow = set[int]()  # Ids of the processes that the board slows down.
         self.refusal: BrokerRefusal | None = None  # The latest one.

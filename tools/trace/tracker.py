@@ -300,4 +300,6 @@ class MessageTracker:
 
     def _on_traffic_counted(self, event: TrafficCounted) -> None:
         self._recent_counts.append(event)
+        if event.published:
+            self.state.unseen_publish_at = event.at
         self.state.rates = self.message_rates()

@@ -37,6 +37,7 @@ from tools.wire.events import (
     Returned,
     Settled,
     TopologyChanged,
+    TrafficCounted,
     WireEvent,
 )
 from tools.wire.relay_process import HEADER, MAX_BODY_BYTES
@@ -61,6 +62,11 @@ class EventEmitter:
         self, event_type: Callable[..., WireEvent], connection: int, *args: Any, **kwargs: Any
     ) -> None:
         self.on_event(event_type(self.at, connection, *args, **kwargs))
+
+    def emit_counts(self) -> None:
+        if any(self.counts.values()):
+            self.emit(TrafficCounted, 0, **self.counts)
+            self.counts = dict.fromkeys(self.counts, 0)
 
 
 @dataclass
@@ -326,6 +332,7 @@ class ChannelDecoder:
         tags, only_counted = self._unacked.remove(delivery_tag, multiple)
         self._emitter.counts["settled"] += only_counted
         if tags:
+            self._emitter.emit_counts()  # A publish that was only counted may explain this ack.
             self._emit_event(Settled, tags, verb, requeue)
 
     # ------------------------------------------------------------ content frames

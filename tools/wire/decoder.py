@@ -19,7 +19,6 @@ from tools.wire.events import (
     Opened,
     QueueDeclaration,
     RequestRefused,
-    TrafficCounted,
     Unreadable,
     WireEvent,
 )
@@ -57,7 +56,8 @@ class CaptureDecoder:
         else:
             self._decode_for_connection(connection, kind, frames)
         if not self._emitter.methods_only or at - self._counted_at > LOAD_CHECK_INTERVAL_S:
-            self._emit_traffic_counts()
+            self._emitter.emit_counts()
+            self._counted_at = at
 
     def close(self) -> None:
         """Report every open connection as cut, because the relay process has exited."""
@@ -76,13 +76,6 @@ class CaptureDecoder:
             decoder.mark_unreadable()
         else:
             decoder.decode(kind == FROM_CLIENT, frames)
-
-    def _emit_traffic_counts(self) -> None:
-        counts = self._emitter.counts
-        if any(counts.values()):
-            self._emitter.emit(TrafficCounted, 0, **counts)
-            self._emitter.counts = dict.fromkeys(counts, 0)
-        self._counted_at = self._emitter.at
 
 
 class ConnectionDecoder:
