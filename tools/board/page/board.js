@@ -201,6 +201,10 @@ function showMoment(n, how) {
   }
   const before = shownUntil;
   shownUntil = n;
+  if (!saved && !time.isLive && n !== before) { // what the board has told is not of this moment
+    work.notePrinted();
+    showOutbox();
+  }
   if (n < before) {
     recountWork();
   } else {
@@ -226,9 +230,11 @@ function showStatus({since = 0, work: printed, outbox, unconfirmed}, playing) {
     Object.assign(work, {since, working});
     recountWork();
   }
-  work.notePrinted(printed, time.isLive && !dots.isBehind(log.last), time.isLive);
+  if (time.isLive) { // a paused picture keeps what it had
+    work.notePrinted(printed, !dots.isBehind(log.last));
+    showOutbox(outbox, unconfirmed);
+  }
   diagram.focusOn(playing?.queues);
-  showOutbox(outbox, unconfirmed);
   diagram.update();
   code.show(playing);
   flowchart.show(playing?.flowchart);

@@ -7,6 +7,7 @@ import {Outcomes} from "./outcomes.js";
 const MAX_PAUSES = 3; // between the latest deliveries of one message
 const COUNTED_REASONS = new Set(["unroutable", "survived", "unknown"]); // fields of a tally
 const ACK_KINDS = {"auto-acked": "received", duplicate: "duplicate"}; // by the reason of the step
+const NOTHING_PRINTED = {lines: {}, points: null};
 
 export class Work {
   constructor(log) {
@@ -14,7 +15,7 @@ export class Work {
     this.since = 0; // the number of the last entry that does not count
     this.working = []; // see ScriptActivityStatus in tools/board/work.py
     this.points = null;
-    this._printed = {lines: {}, points: null};
+    this._printed = NOTHING_PRINTED;
     this._queues = new Map(); // the place of a program or of a retry queue -> its queue
     this._names = new Map(); // the place of a program -> its name
     this._foreign = new Set(); // the ids of the programs that are not the kit's
@@ -90,11 +91,11 @@ export class Work {
     programs.forEach(({queue}) => this.usedQueues.add(queue));
   }
 
-  // The points are updated only when the dots have caught up.
-  notePrinted(printed, hasCaughtUp, isLive) {
+  // The points are updated only when the dots have caught up. Without arguments, forget both.
+  notePrinted(printed = NOTHING_PRINTED, hasCaughtUp = true) {
     this._printed = printed;
-    if (hasCaughtUp || !isLive) {
-      this.points = isLive ? printed.points : null;
+    if (hasCaughtUp) {
+      this.points = printed.points;
     }
   }
 
