@@ -733,6 +733,10 @@ def test_after_a_restart_a_queue_says_what_was_counted_before_and_after(page, sh
     expect(note).to_have_text("51 antes del reinicio, 1 después")
 
 
+def font_size(locator) -> float:
+    return locator.evaluate("element => parseFloat(getComputedStyle(element).fontSize)")
+
+
 def dead_letter_arrow_starts(page) -> list[str]:
     """Return the side of the broker's border on which each arrow to the dead letters begins."""
     border = page.locator("#consumers-title").bounding_box()["x"] - 2
@@ -788,6 +792,7 @@ def test_two_workers_of_a_chain_can_be_read_and_each_has_its_own_follow_ups(page
     work = {"lines": lines, "points": 400, "working": ["loyalty_queue"]}
     board.status = {"chosen": True, "work": work}
     expect(page.get_by_text("400 puntos")).to_be_visible()
+    assert font_size(page.get_by_text("400 puntos")) >= 16
     has_totals(page.locator("#publishers"), "5 confirmados")
     expect(page.get_by_text("publica: 2 confirmados")).to_have_count(2)
     expect(page.locator("#arrows .head.follow-up")).to_have_count(1)
@@ -811,6 +816,30 @@ def test_the_events_that_wait_for_a_stopped_broker_are_named(page, shown):
     }
     expect(page.locator("#outbox")).to_have_text(re.compile(r"5 eventos esperan.*Ana 19.*\+2"))
     check_layout(page, "waiting", PROJECTOR)
+    assert font_size(page.locator("#outbox p")) > 1.5 * font_size(page.locator("#publisher-title"))
+
+
+def test_a_past_picture_shows_nothing_that_the_board_has_told_later(page, shown):
+    log = WrittenLog(time.time() - 300)
+    loyalty = log.start("loyalty")
+    for name in "Ana", "Eva":
+        copy = log.publish(name)["loyalty"]
+        log.deliver(copy, loyalty)
+        log.ack(copy)
+    board = shown(log)
+    lines = {"loyalty_queue": {step.short: "lealtad activada" for step in log.copies.values()}}
+    board.status = {
+        "chosen": True,
+        "work": {"lines": lines, "points": 200, "working": ["loyalty_queue"]},
+        "unconfirmed": {"count": 1, "names": ["Noa"]},
+    }
+    told = [page.get_by_text(text) for text in ("200 puntos", "lealtad activada", "al broker")]
+    for button, is_shown in ("#live", True), ("#pause", True), ("#back", False), ("#live", True):
+        page.locator(button).dispatch_event("click")
+        for _ in range(2):  # The page has used the first reply when it asks again.
+            page.wait_for_event("requestfinished", lambda request: request.url.endswith("/lesson"))
+        for text in told:
+            expect(text).to_be_visible(visible=is_shown)
 
 
 def test_a_message_that_is_done_before_the_class_answers_is_not_waited_for(page, shown):

@@ -21,6 +21,9 @@ PANEL = """() => {
             .map((name) => [name, shown(`lesson-${name}`)])),
     };
 }"""
+BROKEN_LINES_OF_CODE = """() => [...document.querySelectorAll("#code code")]
+    .filter((line) => line.offsetHeight > 1.6 * parseFloat(getComputedStyle(line).lineHeight))
+    .map((line) => line.textContent)"""
 # The dots count as one control, because they are one stop of the Tab key.
 CONTROLS = """() => [...(document.querySelector("dialog[open]") ?? document)
     .querySelectorAll("button, a, input, select")]
@@ -108,6 +111,7 @@ class Reader:
         page = self.page
         check_layout(page, name, screen)
         expect(page.locator("#lesson-detour")).to_be_empty()
+        assert screen is not PROJECTOR or not page.evaluate(BROKEN_LINES_OF_CODE)
         assert len(page.evaluate(CONTROLS)) <= MAX_CONTROLS
         assert sum("primary" in classes for classes in page.evaluate(CONTROLS)) <= 1
 

@@ -73,7 +73,7 @@ function drawConsumers(pen, diagram) {
       pen.sideways("fails to-dead-letters", exit, x - pen.rem / 2, [to.right, to.middle]);
     }
     if (deadLetters && queue.matches(".has-dead-lettered")) { // the broker's way has no consumer
-      const y = (line.middle + line.bottom) / 2;
+      const y = Math.min(line.middle + pen.rem, (line.middle + line.bottom) / 2);
       const lane = line.x - 0.8 * pen.rem;
       pen.arrow("fails to-dead-letters", [line.x, y], [lane, y], [lane, pen.boxOf(deadLetters).y]);
     }

@@ -27,13 +27,17 @@ function serviceLines({users, waiting}) {
 
 function publisherLines({count, names}) {
   const label = `${plural(count, "evento espera", "eventos esperan")} al broker: `;
-  return [eventLine(label, names, count)];
+  const line = eventLine(label, names, count);
+  line.className = "unconfirmed";
+  return [line];
 }
 
 function eventLine(label, names, count) {
   const line = make("p", "", label);
   for (const name of names.slice(0, MAX_NAMES)) {
-    line.append(sign("published"), make("bdi", "name", name));
+    const event = make("span"); // so that no line breaks between the sign and the name
+    event.append(sign("published"), make("bdi", "name", name));
+    line.append(event);
   }
   line.append(count > MAX_NAMES ? `+${count - MAX_NAMES}` : "");
   return line;
