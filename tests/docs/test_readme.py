@@ -4,6 +4,7 @@ kit. What their commands print is compared in test_lab.py."""
 import re
 import subprocess
 import sys
+import textwrap
 from functools import cache
 from pathlib import Path
 
@@ -202,6 +203,12 @@ def common_flags() -> set[str]:
 @twins
 def test_both_languages_have_the_same_commands_and_output(spanish, english):
     assert blocks(PAGES[english]) == blocks(PAGES[spanish])
+
+
+def test_the_loop_in_the_readme_is_that_of_the_script():
+    [loop] = [body for language, body in blocks(PAGES["README.md"]) if language == "python"]
+    script = ROOT / "loyalty_consumer_simple.py"
+    assert "basic_ack" in loop and textwrap.indent(loop, " " * 8) in read(script)
 
 
 @twins

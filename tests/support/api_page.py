@@ -10,7 +10,7 @@ import textwrap
 from collections.abc import Iterator
 from dataclasses import dataclass
 from functools import cache
-from itertools import pairwise
+from itertools import chain, pairwise
 
 import common
 from tests.support.pages import read
@@ -54,6 +54,17 @@ SECTIONS = {
         "dead_letters.DeadLetter",
         "errors.Stopped",
     ],
+}
+# The members of a large class, by who uses them. The page lists the remaining ones last.
+CALLED = {
+    "Subscriber": "run basic_consume once basic_ack retry dead_letter stop finish",
+    "SQLiteLedger": "execute",
+    "ConfirmedChannel": "publish basic_publish answers publish_again resume close blocked alarm",
+    "DeadLetters": "__iter__ replay basic_ack sleep",
+}
+OVERRIDDEN = {
+    "Subscriber": "run_handler source stands_alone is_fatal before_copy finished now_and_then",
+    "SQLiteLedger": "note knows explain still_locked",
 }
 MADE_BY_THE_PACKAGE = {"Delivery", "Message", "DeadLetter"}  # A program calls no constructor.
 ONLY_ATTRIBUTES = {"Message"}
@@ -243,6 +254,29 @@ def entries() -> list[Entry]:
     return [entry for paths in SECTIONS.values() for path in paths for entry in entries_of(path)]
 
 
+def members_by_user(owner: str, members: list[Entry]) -> dict[str, list[Entry]]:
+    left = {member.name: member for member in members}
+    groups = {
+        who: [left.pop(f"{owner}.{name}") for name in names[owner].split()]
+        for who, names in (("A service calls", CALLED), ("A subclass overrides", OVERRIDDEN))
+        if owner in names
+    }
+    return groups | {"Python or the kit itself calls": list(left.values())}
+
+
+def links_to(members: list[Entry]) -> str:
+    return ", ".join(
+        f"[`{member.name.partition('.')[2]}`](#{member.name.replace('.', '').lower()})"
+        for member in members
+    )
+
+
+def paragraphs_of(entry: Entry) -> list[str]:
+    heading = f"{'####' if '.' in entry.name else '###'} `{entry.name}`"
+    signature = [f"```python\n{entry.signature}\n```"] if entry.signature else []
+    return [heading, *signature, markdown(entry.docstring)]
+
+
 def page() -> str:
     contents, parts = [], []
     for heading, paths in SECTIONS.items():
@@ -252,9 +286,14 @@ def page() -> str:
         parts.append(f"## {heading}")
         if heading == "Errors":
             parts.append(markdown(docstring_of(source_of("errors"))))
-        for entry in (entry for path in paths for entry in entries_of(path)):
-            parts.append(f"{'####' if '.' in entry.name else '###'} `{entry.name}`")
-            if entry.signature:
-                parts.append(f"```python\n{entry.signature}\n```")
-            parts.append(markdown(entry.docstring))
+        for path in paths:
+            first, *members = entries_of(path)
+            groups = members_by_user(first.name, members)
+            parts += paragraphs_of(first)
+            if first.name in CALLED:
+                parts.append(
+                    "\n".join(f"- {who}: {links_to(each)}" for who, each in groups.items())
+                )
+            for member in chain(*groups.values()):
+                parts += paragraphs_of(member)
     return "\n\n".join([INTRODUCTION.strip(), "\n".join(contents), *parts]) + "\n"
