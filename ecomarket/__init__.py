@@ -1,6 +1,7 @@
 """The example's shop: a user registers (events.py), and three consumers do their part.
 
-Its topology is stated here, and nowhere else. All scripts and the board read it.
+The names and keys of its exchange and queues are stated here, for all scripts and the board.
+common/exchange.py has the arguments of the queues.
 """
 
 from collections.abc import Sequence

@@ -80,13 +80,6 @@ def delays_on(page: Path) -> str:
     return re.search(r"^RETRY_DELAYS=(\S+)$", read(page), re.MULTILINE)[1]
 
 
-def with_management(kit, page: Path):
-    """A Kit that asks the node's management API, with the delays of the page."""
-    return kit.using(
-        delays=delays_on(page), started=kit.started, management=kit.node.management_url
-    )
-
-
 def clean_up_of(readme: Path) -> list[str]:
     """Return the scripts of the paragraph that ends the demos, each with its arguments."""
     [paragraph] = [text for text in read(readme).split("\n\n") if "--discard --error" in text]
@@ -107,7 +100,7 @@ def test_the_readme_shows_what_the_scripts_print(kit, record):
 
 def test_the_lab_page_shows_what_the_scripts_print(own_kit, smtp_python, tmp_path, record):
     with MailServer(smtp_python, tmp_path / "mail") as mail:
-        lab = Lab(with_management(own_kit, LAB), record, mail)
+        lab = Lab(own_kit.using(delays=delays_on(LAB)), record, mail)
         play(lab, LAB, *(page for page in EXPERIMENTS if page != NATIVE))
     assert len(lab.recorded) > 20
 
@@ -116,7 +109,7 @@ def test_the_lab_page_shows_what_the_scripts_print(own_kit, smtp_python, tmp_pat
 def test_the_lab_page_shows_the_delayed_retries_of_rabbitmq_4_3(own_kit, record):
     if [int(number) for number in own_kit.node.ctl("version").split(".")] < [4, 3]:
         pytest.skip("the delayed retries of quorum queues came with RabbitMQ 4.3")
-    lab = Lab(with_management(own_kit, LAB), record)
+    lab = Lab(own_kit.using(delays=delays_on(LAB)), record)
     play(lab, NATIVE)
     assert len(lab.recorded) > 3
 

@@ -110,7 +110,8 @@ class Lab:
     """Executes the steps of a page in its terminals, with the scripts in `root`."""
 
     def __init__(self, kit, record: bool, mail: MailServer | None = None, root: Path = ROOT):
-        self.kit, self.record, self.mail, self.root = kit, record, mail, root
+        self.kit = kit.with_api()  # A student's broker has the management API.
+        self.record, self.mail, self.root = record, mail, root
         self.terminals = {str(number): Terminal() for number in range(1, 8)}
         self.ids: dict[str, str] = {}  # event id on the page -> event id of this run
         self.recorded: list[str] = []
