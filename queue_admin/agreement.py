@@ -47,7 +47,7 @@ def why_kept(queues: list[str]) -> str:
 def describe_dead_letters(count: int) -> str:
     """Return the sentence about the dead letters of a deletion. Any service may share their queue.
 
-    It names no owner, because reading them can reorder or delete them (docs/facts.md, broker 28 and 29)."""
+    Reading their owners could reorder or delete them (docs/facts.md, broker 28 and 29)."""
     return (
         f"Mensajes fallidos: {count}. Puede haberlos de otros servicios: de quién son lo dice"
         " python dead_letter_consumer.py --summary."
