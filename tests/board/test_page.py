@@ -830,6 +830,7 @@ def test_a_past_picture_shows_nothing_that_the_board_has_told_later(page, shown)
     lines = {"loyalty_queue": {step.short: "lealtad activada" for step in log.copies.values()}}
     board.status = {
         "chosen": True,
+        "position": on_board(page, "log.last"),
         "work": {"lines": lines, "points": 200, "working": ["loyalty_queue"]},
         "unconfirmed": {"count": 1, "names": ["Noa"]},
     }

@@ -201,9 +201,9 @@ function showMoment(n, how) {
   }
   const before = shownUntil;
   shownUntil = n;
-  if (!saved && !time.isLive && n !== before) { // what the board has told is not of this moment
-    work.notePrinted();
-    showOutbox();
+  if (!saved && !time.isLive && n !== before) {
+    forgetStatus();
+    code.unmark();
   }
   if (n < before) {
     recountWork();
@@ -224,20 +224,28 @@ function recountWork() {
 }
 
 // Show the board's reply to GET /lesson. `playing` is the step that the panel shows, if any.
-function showStatus({since = 0, work: printed, outbox, unconfirmed}, playing) {
-  const working = printed?.working ?? [];
-  if (since !== work.since || working.join() !== work.working.join()) {
-    Object.assign(work, {since, working});
-    recountWork();
-  }
-  if (time.isLive) { // a paused picture keeps what it had
+function showStatus({position, since = 0, work: printed, outbox, unconfirmed}, playing) {
+  if (time.isLive || time.n === position) {
+    const working = printed?.working ?? [];
+    if (since !== work.since || working.join() !== work.working.join()) {
+      Object.assign(work, {since, working});
+      recountWork();
+    }
     work.notePrinted(printed, !dots.isBehind(log.last));
     showOutbox(outbox, unconfirmed);
+  } else {
+    forgetStatus();
   }
   diagram.focusOn(playing?.queues);
   diagram.update();
   code.show(playing);
   flowchart.show(playing?.flowchart);
+}
+
+// The board tells only of the present, so a picture of another moment leaves that out.
+function forgetStatus() {
+  work.notePrinted();
+  showOutbox();
 }
 
 function showMore(showsMore) {

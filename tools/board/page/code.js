@@ -58,6 +58,10 @@ export class Code {
     }
   }
 
+  unmark() {
+    this._mark([]);
+  }
+
   // A consumer's lines are only about its own queue. Of several ways to publish, it is the one of the
   // task's level.
   _find(moment, queue) {
