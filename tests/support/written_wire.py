@@ -59,7 +59,7 @@ class WrittenWire:
         if isinstance(entry, Step):
             self.steps.append(entry)
         else:
-            self._snapshot = entry
+            self.last_snapshot = entry
 
     def handle(self, event_type: type[WireEvent], connection: int, *args, **kwargs) -> None:
         self.at += EVENT_INTERVAL_S
@@ -70,7 +70,7 @@ class WrittenWire:
     def snapshot(self, later_s: float = 0) -> Snapshot:
         """Return what the page would show now, or this much later."""
         self.tracker.state.emit_snapshot(self.at + later_s)
-        return self._snapshot
+        return self.last_snapshot
 
     def history(self, copy: str) -> list[str]:
         """Return the states that a copy went through."""

@@ -642,6 +642,11 @@ def test_after_heavy_traffic_only_the_copies_with_a_certain_location_stay(wire):
     assert (wire.steps[-1].message, wire.steps[-1].reason) == (message.id, UNKNOWN)
 
 
+def test_heavy_traffic_is_in_the_log_also_if_the_tracker_is_behind(wire):
+    wire.handle(events.TrafficCounted, 0, 500, 1000, 900)
+    assert wire.last_snapshot.busy  # without a tick
+
+
 @pytest.mark.parametrize("unseen_publishes, state", [(1, GONE), (0, DONE)])
 def test_an_ack_gets_no_tick_if_its_failed_copy_may_have_gone_unseen(wire, unseen_publishes, state):
     email = wire.consume("email")

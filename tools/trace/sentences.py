@@ -186,7 +186,7 @@ def describe_ack(program: str, queue: str) -> str:
 
 
 def describe_ack_in_heavy_traffic(program: str) -> str:
-    return f"{program} da el ack. Con tantos mensajes, no se ha visto si antes pidió un reintento."
+    return f"{program} da el ack. Con tantos mensajes, no se ha visto si el intento falló."
 
 
 def describe_stream_ack(program: str, queue: str) -> str:

@@ -299,7 +299,10 @@ class MessageTracker:
         }
 
     def _on_traffic_counted(self, event: TrafficCounted) -> None:
+        was_heavy = self.is_traffic_heavy
         self._recent_counts.append(event)
         if event.published:
             self.state.unseen_publish_at = event.at
         self.state.rates = self.message_rates()
+        if not was_heavy:  # If the tracker is behind, the count has expired by the next tick.
+            self.state.emit_snapshot(event.at)
