@@ -32,7 +32,7 @@ def main(argv=None):
     arguments = parse(sys.argv[1:] if argv is None else argv)
     command = arguments.command
     check_folder(ROOT, command)
-    # doctor changes nothing, so it uses .venv only if there is one.
+    # doctor installs nothing, so it uses .venv only if there is one.
     if command not in WITHOUT_VENV or (
         command == "doctor" and environment.is_current(environment.VENV, environment.REQUIREMENTS)
     ):

@@ -55,16 +55,17 @@ SECTIONS = {
         "errors.Stopped",
     ],
 }
-# The members of a large class, by who uses them. The page lists the remaining ones last.
-CALLED = {
+# The members of a class, by who uses them. The page lists the remaining ones last.
+OF_A_SERVICE = {
     "Subscriber": "run basic_consume once basic_ack retry dead_letter stop finish",
-    "SQLiteLedger": "execute",
     "ConfirmedChannel": "publish basic_publish answers publish_again resume close blocked alarm",
-    "DeadLetters": "__iter__ replay basic_ack sleep",
+    "OutboxSender": "run wake stop",
+    "DeadLetters": "__iter__ replay basic_ack publish_copy ack_confirmed sleep",
 }
-OVERRIDDEN = {
+OF_A_SUBCLASS = {
+    "Settings": "delays_of key_of keys_of",
     "Subscriber": "run_handler source stands_alone is_fatal before_copy finished now_and_then",
-    "SQLiteLedger": "note knows explain still_locked",
+    "SQLiteLedger": "note knows execute handle open explain still_locked",
 }
 MADE_BY_THE_PACKAGE = {"Delivery", "Message", "DeadLetter"}  # A program calls no constructor.
 ONLY_ATTRIBUTES = {"Message"}
@@ -258,10 +259,10 @@ def members_by_user(owner: str, members: list[Entry]) -> dict[str, list[Entry]]:
     left = {member.name: member for member in members}
     groups = {
         who: [left.pop(f"{owner}.{name}") for name in names[owner].split()]
-        for who, names in (("A service calls", CALLED), ("A subclass overrides", OVERRIDDEN))
+        for who, names in (("For a service", OF_A_SERVICE), ("For a subclass", OF_A_SUBCLASS))
         if owner in names
     }
-    return groups | {"Python or the kit itself calls": list(left.values())}
+    return groups | {"For Python or the kit itself": list(left.values())}
 
 
 def links_to(members: list[Entry]) -> str:
@@ -290,10 +291,8 @@ def page() -> str:
             first, *members = entries_of(path)
             groups = members_by_user(first.name, members)
             parts += paragraphs_of(first)
-            if first.name in CALLED:
-                parts.append(
-                    "\n".join(f"- {who}: {links_to(each)}" for who, each in groups.items())
-                )
+            if len(groups) > 1:
+                parts += [f"**{who}:** {links_to(each)}" for who, each in groups.items() if each]
             for member in chain(*groups.values()):
                 parts += paragraphs_of(member)
     return "\n\n".join([INTRODUCTION.strip(), "\n".join(contents), *parts]) + "\n"
