@@ -82,6 +82,9 @@ def test_two_clicks_lead_to_the_first_event(reader, request):
     expect(page.get_by_text("lealtad activada para Ana")).to_be_visible()
     expect(page.get_by_text("100 puntos")).to_be_visible()
     expect(page.locator("#code .marked")).to_contain_text("basic_ack")
+    for button, has_mark in ("#back", False), ("#live", True):
+        page.locator(button).dispatch_event("click")
+        expect(page.locator("#code .captioned .caption")).to_be_visible(visible=has_mark)
     if request.config.getoption("--record"):
         page.get_by_role("button", name="Los dos").click()
         page.screenshot(path=ROOT / "docs" / "img" / "leccion.png")

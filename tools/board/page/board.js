@@ -203,8 +203,8 @@ function showMoment(n, how) {
   shownUntil = n;
   if (!saved && !time.isLive && n !== before) {
     forgetStatus();
-    code.unmark();
   }
+  code?.hideMark(n !== log.last); // it is that of the latest step
   if (n < before) {
     recountWork();
   } else {

@@ -58,8 +58,8 @@ export class Code {
     }
   }
 
-  unmark() {
-    this._mark([]);
+  hideMark(isHidden) {
+    this._element.classList.toggle("hides-mark", isHidden);
   }
 
   // A consumer's lines are only about its own queue. Of several ways to publish, it is the one of the
