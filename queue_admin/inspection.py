@@ -176,7 +176,7 @@ class Inspection:
         ]
         version = client.request("GET", "overview").get("rabbitmq_version", "")
         findings += policies.harmful(self._queues, settings, version)
-        obstacles = dict.fromkeys(self._answers.keys() - self.counts.keys(), transit.MISSING)
+        obstacles = dict.fromkeys(self._answers.keys() - listed.keys(), transit.MISSING)
         for queue in self._queues:
             if answer := self.counts.get(queue.name):  # AMQP's count is newer than the API's
                 counts = self._listed[queue.name] | {"messages_ready": answer.message_count}

@@ -106,6 +106,11 @@ def test_an_expired_retry_that_has_not_moved_is_counted_everywhere(shop, monkeyp
         channel.queue_delete("loyalty_queue")
     advice = shop.call(SETUP, "--check").stderr
     assert "Falta loyalty_queue." in advice and "reinicia" not in advice
+    with shop.channel() as channel:  # The broker refuses to count it, but it is not missing.
+        channel.queue_declare("loyalty_queue", exclusive=True)
+        checked = shop.call(SETUP, "--check")
+        channel.queue_delete("loyalty_queue")
+    assert "atascados (1)" in checked.stdout and "Falta loyalty_queue" not in checked.stderr
     shop.declare()
     switch_off_statistics(monkeypatch)
     unchecked = shop.call(SETUP, "--check")
