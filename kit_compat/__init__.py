@@ -16,6 +16,7 @@ gone. The other modules hold earlier code, and are loaded only for a program tha
     8.0      4b31e9c
     9.0      7331dc3
     10.0     729ae5a7
+    11.0     80fd082e
 """
 
 import sys

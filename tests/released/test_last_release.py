@@ -17,12 +17,7 @@ from tools.commands.test import SHARED_NODE
 
 # Each test that does not run, and why. Nor do the folders outside CORE_FOLDERS: they test the
 # pages, the layout, or tools/, which is offered through its commands only.
-LEFT_OUT = {
-    "tests/scripts/test_unseen_messages.py::"
-    "test_a_question_reads_no_dead_letter_that_a_look_could_delete": (
-        "it expects a sentence about the owners; today's question reads no dead letter at all"
-    ),
-}
+LEFT_OUT: dict[str, str] = {}
 
 
 @pytest.mark.heavy(reason="it repeats tests of which CI runs today's version")

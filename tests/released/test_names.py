@@ -22,6 +22,7 @@ from tests.support.releases import (
     SEVENTH,
     SIXTH,
     TENTH,
+    THIRTEENTH,
     TWELFTH,
 )
 
@@ -47,6 +48,7 @@ ACCEPTED = {
     TENTH: (),
     ELEVENTH: (),
     TWELFTH: (),
+    THIRTEENTH: (),
 }
 
 

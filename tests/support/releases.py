@@ -29,9 +29,10 @@ VERSIONS = (
     "4b31e9c",
     "7331dc3",
     "729ae5a7",
+    "80fd082e",
 )
 FIRST, SECOND, THIRD, FOURTH, FIFTH, SIXTH = VERSIONS[:6]
-SEVENTH, EIGHTH, NINTH, TENTH, ELEVENTH, TWELFTH = VERSIONS[6:]
+SEVENTH, EIGHTH, NINTH, TENTH, ELEVENTH, TWELFTH, THIRTEENTH = VERSIONS[6:]
 VERSION = re.search(r'^version = "(.+)"$', read(ROOT / "pyproject.toml"), re.MULTILINE)[
     1
 ]  # of today
