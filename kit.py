@@ -4,19 +4,12 @@
 
 tools/commands/arguments.py lists the commands, and each has a module beside it.
 
-Standard library only. An old Python 3 must be able to parse this file, to print that it is too old.
+Standard library only. An old Python 3 must be able to parse this file, to be told that it is too
+old when it imports `terminal`.
 """
 
 import importlib
 import sys
-
-if sys.version_info < (3, 10):
-    sys.exit(
-        "Este kit necesita Python 3.10 o más nuevo y este es el {}.{}. "
-        "Instálalo desde https://www.python.org/downloads/ y vuelve a probar.".format(
-            *sys.version_info[:2]
-        )
-    )
 
 from terminal import cli
 from terminal.config import ROOT, KitError

@@ -2,6 +2,14 @@
 
 import sys
 
+# Every script imports this package first. An old Python 3 must be able to parse this file.
+if sys.version_info < (3, 10):
+    sys.exit(
+        "Este kit necesita Python 3.10 o más nuevo y este es el {}.{}. Instálalo desde"
+        " https://www.python.org/downloads/, borra la carpeta .venv si la creaste con el Python"
+        " antiguo y vuelve a probar.".format(*sys.version_info[:2])
+    )
+
 from terminal import namesakes
 
 namesakes.watch()

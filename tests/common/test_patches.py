@@ -40,12 +40,10 @@ PATCHES = {
     },
     "kit_compat/channels.py": {"_channel", "_blocking_rpc"},
 }  # their private names
-OLDEST_PYTHON = tuple(
-    map(
-        int,
-        re.search(r"sys\.version_info < \((\d+), (\d+)\)", (ROOT / "kit.py").read_text()).groups(),
-    )
+VERSION_CHECK = re.search(
+    r"sys\.version_info < \((\d+), (\d+)\)", (ROOT / "terminal" / "__init__.py").read_text("utf-8")
 )
+OLDEST_PYTHON = tuple(map(int, VERSION_CHECK.groups()))
 
 
 def run_unpatched(program: str, **environment) -> str:

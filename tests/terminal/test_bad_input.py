@@ -160,6 +160,27 @@ def test_help_is_in_spanish(offline_kit, script):
         assert english not in result.stdout
 
 
+# ---------------------------------------------------------------- an old Python
+
+AS_PYTHON_3_9 = """
+import ast, runpy, sys
+for file in sys.argv[1], "terminal/__init__.py":
+    ast.parse(open(file, "rb").read(), feature_version=(3, 9))
+sys.version_info = 3, 9, 6
+del sys.stdlib_module_names
+runpy.run_path(sys.argv.pop(), run_name="__main__")
+"""
+
+
+@pytest.mark.parametrize("script", [*SCRIPTS, "users_service.py", "kit.py"])
+def test_an_old_python_is_told_which_one_the_kit_needs(script):
+    command = [sys.executable, "-X", "utf8", "-c", AS_PYTHON_3_9, script]
+    result = subprocess.run(command, cwd=ROOT, capture_output=True)
+    [sentence] = result.stderr.splitlines()
+    assert (result.returncode, result.stdout) == (1, b"")
+    assert b"Python 3.10" in sentence and b"es el 3.9" in sentence and b".venv" in sentence
+
+
 # ---------------------------------------------------------------- names and addresses
 
 
