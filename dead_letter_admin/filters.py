@@ -14,13 +14,25 @@ def chosen(
 ) -> Iterator[DeadLetter]:
     """Yield the dead letters that the flags choose, no faster than --rate.
 
-    With `keys`, yield only those that it holds. With `every`, ignore --limit."""
-    matching = (
-        found
-        for found in dead_letters
-        if wanted(found, options) and (keys is None or key_of(found) in keys)
-    )
-    limited = itertools.islice(matching, None if every else options.limit)
+    If the queue has dead letters and none is chosen, print how many it has. With `keys`, yield only
+    those that it holds. `every` is for the pass after a question: it ignores --limit, and does not
+    print that number again."""
+
+    def matching() -> Iterator[DeadLetter]:
+        total = skipped = 0
+        for found in dead_letters:
+            total += 1
+            if wanted(found, options) and (keys is None or key_of(found) in keys):
+                yield found
+            else:
+                skipped += 1
+        if total and skipped == total and not every:
+            console.print_notice(
+                f"Ningún mensaje fallido coincide con el filtro, y en la cola hay {total}. Para ver"
+                " sus errores, usa --summary sin filtros."
+            )
+
+    limited = itertools.islice(matching(), None if every else options.limit)
     return cli.paced(limited, options.rate, dead_letters.sleep)
 
 

@@ -377,6 +377,27 @@ def test_a_dry_run_prints_its_actions_and_changes_nothing(kit):
     assert depths(kit) == [0, 0, 0]
 
 
+@pytest.mark.parametrize("action", ["--summary", "--export", "--replay", "--discard"])
+def test_a_filter_that_matches_nothing_says_once_how_many_there_are(kit, action, tmp_path):
+    dead_letter(kit)
+    dead_letter(kit)
+    file = [str(tmp_path / "fallidos.jsonl")] if action == "--export" else []
+    shown = kit.call_ok(SCRIPT, action, *file, "--error", "SimulateFailure").stdout
+    assert shown.count("coincide con el filtro, y en la cola hay 2.") == 1
+    kit.wait_for_depth(DLQ, 2)
+
+
+def test_only_a_filter_that_hides_all_dead_letters_is_noted_and_never_in_the_data(kit):
+    def summary(consumer: str) -> tuple[int, bool]:
+        result = kit.call_ok(SCRIPT, "--summary", "--json", "--consumer", consumer)
+        return len(objects(result)), "filtro" in result.stderr
+
+    assert summary("email") == (0, False)
+    dead_letter(kit, "email")
+    dead_letter(kit, "loyalty")
+    assert (summary("email"), summary("analytics")) == ((1, False), (0, True))
+
+
 @pytest.mark.parametrize("action", [["--replay"], ["--discard", "--yes"]])
 def test_filters_and_a_limit_select_and_the_others_stay(kit, action):
     by_id = dead_letter(kit, "email")
