@@ -130,22 +130,12 @@ class Parser(argparse.ArgumentParser):
     def parse_args(self, args=None, namespace=None):
         """The flags, with the settings as .settings. A typographic dash or quote, from a word
         processor or a chat, gets a sentence of its own."""
-        flags = _long_flags(self)
         for word in filter(None, sys.argv[1:] if args is None else args):
             first = unicodedata.category(word[0])
             last = unicodedata.category(word[-1])
-            flag = "--" + re.sub(r"^\W+", "", word).partition("=")[0]
-            if first == "Pd" and word[:2] != "--" and flag in flags:
-                self.error(f"{word} se escribe {flag}, con dos guiones cortos")
             if {first, last} & {"Pi", "Pf"} and " " not in word:  # else quotes were there, too
                 self.error(f'{word} lleva comillas tipográficas: escríbelas rectas, como "Juan"')
-        given, unknown = self.parse_known_args(args, namespace)
-        if given.SMTP_URL and any("@" in word for word in unknown):  # the rest of a password
-            self.error("hay un valor con espacios, quizá el de --smtp-url: ponlo entre comillas")
-        if unknown:
-            meant = next(filter(None, (flag_meant(word, flags) for word in unknown)), "")
-            hint = f"¿es {meant}?" if meant else "un valor con espacios va entre comillas"
-            self.error(f"no se conoce {' '.join(unknown)} ({hint})")
+        given = parse_with_hints(self, self.parse_known_args, args, namespace)
         given.settings = config.load(dict(vars(given)))
         if any(map(config.is_of_class, given.settings.urls)):
             config.require_course_exchange(f"En el vhost {config.CLASS_VHOST}, todos")
@@ -155,6 +145,28 @@ class Parser(argparse.ArgumentParser):
 
     def error(self, message: str) -> NoReturn:
         wrong_usage(message)
+
+
+def parse_with_hints(
+    parser: argparse.ArgumentParser,
+    parse_known_args: Callable[..., tuple[argparse.Namespace, list[str]]],
+    args: Iterable[str] | None,
+    namespace: argparse.Namespace | None,
+) -> argparse.Namespace:
+    """Return the parsed arguments. For a wrong flag, name the one that was meant, and exit."""
+    flags = _long_flags(parser)
+    for word in filter(None, sys.argv[1:] if args is None else args):
+        flag = "--" + re.sub(r"^\W+", "", word).partition("=")[0]
+        if unicodedata.category(word[0]) == "Pd" and word[:2] != "--" and flag in flags:
+            parser.error(f"{word} se escribe {flag}, con dos guiones cortos")
+    given, unknown = parse_known_args(args, namespace)
+    if vars(given).get("SMTP_URL") and any("@" in word for word in unknown):  # part of a password
+        parser.error("hay un valor con espacios, quizá el de --smtp-url: ponlo entre comillas")
+    if unknown:
+        meant = next(filter(None, (flag_meant(word, flags) for word in unknown)), "")
+        hint = f"¿es {meant}?" if meant else "un valor con espacios va entre comillas"
+        parser.error(f"no se conoce {' '.join(unknown)} ({hint})")
+    return given
 
 
 def _actions_of(parser: argparse.ArgumentParser) -> list[argparse.Action]:

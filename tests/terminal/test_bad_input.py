@@ -29,6 +29,7 @@ from tests.support.refusals import (
     assert_refused,
 )
 from tests.support.waiting import STOP_S, wait_until
+from tools.commands.arguments import build_parser
 from tools.system.ports import free_port
 
 CONSUMERS = [EMAIL, "loyalty_consumer_simple.py", "analytics_consumer.py"]
@@ -150,6 +151,26 @@ def test_a_wrong_flag_exits_with_2(offline_kit, script, flags, words):
         f"python {script} --help",
     )
     assert not offline_kit.state.exists()
+
+
+@pytest.mark.parametrize(
+    "line, words",
+    [
+        ("demo \u2013yes", "\u2013yes se escribe --yes"),
+        ("grade \u2014json reto1.py", "\u2014json se escribe --json"),
+        ("classroom up -students 3", "-students se escribe --students"),
+        ("demo --ful", "no se conoce --ful (¿es --full?)"),
+        ("demo --no-browse", "no se conoce --no-browse (un valor"),  # a flag of another command
+    ],
+)
+def test_a_wrong_flag_of_kit_py_gets_the_same_hints(line, words, capsys):
+    with pytest.raises(SystemExit) as end:
+        build_parser().parse_args(line.split())
+    assert end.value.code == 2 and words in capsys.readouterr().err
+
+
+def test_a_folder_for_kit_py_may_have_typographic_quotes():
+    assert build_parser().parse_args(["grade", "«retos»"]).file == Path("«retos»")
 
 
 @pytest.mark.parametrize("script", SCRIPTS)

@@ -28,6 +28,10 @@ class KitArgumentParser(argparse.ArgumentParser):
         super().__init__(**options)
         self.color = False  # Python 3.14 would colour the help also where colours do not work
 
+    def parse_known_args(self, args: Any = None, namespace: Any = None) -> tuple[Any, list[str]]:
+        """argparse calls this on the parser of each command, which knows that command's flags."""
+        return cli.parse_with_hints(self, super().parse_known_args, args, namespace), []
+
     def error(self, message: str) -> NoReturn:
         cli.wrong_usage(message)
 
