@@ -5,6 +5,7 @@ import socket
 import sqlite3
 import subprocess
 import sys
+from types import SimpleNamespace
 
 import pytest
 
@@ -52,6 +53,20 @@ def test_a_node_without_statistics_is_not_said_to_watch_its_disk():
     just_started = {"name": "a", "running": True}
     [finding] = readiness.check_disk_monitors([just_started, {"name": "b", "running": False}])
     assert finding.status == "not_checked" and "el nodo a " in finding.detail
+
+
+@pytest.mark.parametrize(
+    "others, status, words",
+    [
+        ([], "ok", "ninguna alarma de memoria ni de disco; no se ha comprobado si vigila su disco"),
+        ([{"name": "b", "running": True, "mem_used": 1}], "warning", "el nodo b no vigila"),
+    ],
+    ids=["alone", "beside a node without a monitor"],
+)
+def test_a_node_without_statistics_hides_no_other_answer(others, status, words):
+    nodes = [{"name": "a", "running": True}, *others]
+    finding = readiness._report_no_alarm(SimpleNamespace(request=lambda *_: nodes))
+    assert finding.status == status and words in finding.detail
 
 
 def test_a_teams_queues_fail_no_check_and_stay_as_they_are(kit):

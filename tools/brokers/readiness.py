@@ -71,11 +71,14 @@ def check_alarm(settings: Settings, url: str) -> Finding:
 
 def _report_no_alarm(client: ManagementClient) -> Finding:
     """Ask the API whether the nodes watch their disks. One that does not has no disk alarm."""
+    disk_not_checked = Finding(OK, "", f"{NO_ALARM}; no se ha comprobado si vigila su disco")
     try:
         findings = check_disk_monitors(client.request("GET", "nodes"))
     except API_ERRORS:  # A student's account, for example, may not list the nodes.
-        return Finding(OK, "", f"{NO_ALARM}; no se ha comprobado si vigila su disco")
-    return findings[0] if findings else Finding(OK, "", NO_ALARM)
+        return disk_not_checked
+    if not findings:
+        return Finding(OK, "", NO_ALARM)
+    return next((finding for finding in findings if finding.status == WARNING), disk_not_checked)
 
 
 def check_disk_monitors(nodes: list[dict[str, Any]]) -> list[Finding]:
