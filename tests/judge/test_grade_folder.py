@@ -27,6 +27,12 @@ RELEASED_TABLES = {
     "b942c0e": "archivo;reto;veredicto;regla;frase;etapa;warnings\nreto1_ana.py;1;VÁLIDO;;;;\n"
     "reto1_leo.py;1;NO VÁLIDO;ningún evento se pierde;faltan 3;;\n"
     "leo.pdf;;SIN CALIFICAR;;es un documento;;\n",
+    "80fd082e": "archivo;reto;veredicto;regla;frase;etapa;warnings\n"
+    "reto1_ana.py;1;VÁLIDO;;en su carpeta, un nombre puede ocultar un módulo de Python (email.py,"
+    " json/) y falsear el veredicto: si el programa no necesita ese nombre, cámbialo y califica"
+    " otra vez;;\n"
+    'eva.py;;DESCONOCIDO;;"pasa 7 de 8 etapas; sin comprobar: 5";7;\n'
+    'base.py;;SIN CALIFICAR;;"pasa 0 de 8 etapas; en la 1, el programa terminó";0;\n',
 }
 OWN_TABLE = RELEASED_TABLES["b942c0e"]
 TEACHERS_TABLES = {
@@ -38,6 +44,9 @@ TEACHERS_TABLES = {
     "a mark as the verdict": OWN_TABLE.replace("SIN CALIFICAR", "7"),
     "a corrected verdict": OWN_TABLE.replace("NO VÁLIDO", "VÁLIDO"),
     "a row more": OWN_TABLE + "Media;8\n",
+    "a remark on a valid program": OWN_TABLE.replace("VÁLIDO;;;;", "VÁLIDO;;bien (un 9);;"),
+    "a remark after a warning": RELEASED_TABLES["80fd082e"].replace("otra vez", "otra vez: un 9"),
+    "a decided verdict": RELEASED_TABLES["80fd082e"].replace("DESCONOCIDO", "NO VÁLIDO"),
 }
 
 

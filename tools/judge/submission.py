@@ -21,6 +21,10 @@ from tools.system.shell import BATCH_SUFFIXES
 PYTHON_SUFFIXES = ".py", ".pyw", ".py.txt"  # Windows hides the .txt that an editor appends
 NODEJS_SUFFIXES = ".js", ".mjs", ".cjs"
 SOURCE_SUFFIXES = (*PYTHON_SUFFIXES, *NODEJS_SUFFIXES, ".java")
+NAMESAKES_WARNING = (  # Tables store this text, and table.py recognises them by it.
+    "en su carpeta, un nombre puede ocultar un módulo de Python ({}) y falsear el veredicto: si el"
+    " programa no necesita ese nombre, cámbialo y califica otra vez"
+)
 DEPENDENCY_FOLDERS = {"venv", "env", "node_modules", "site-packages"}  # also .venv, __pycache__
 # Limits of the copy: the program may be in a large folder, such as Downloads.
 MAX_FILES = 500
@@ -167,10 +171,7 @@ def explain_namesakes(file: Path) -> str:
     names = sorted([*modules, *(f"{package}/" for package in packages)])
     if not names or not file.name.lower().endswith(PYTHON_SUFFIXES):
         return ""
-    return (
-        f"en su carpeta, un nombre puede ocultar un módulo de Python ({', '.join(names)}) y falsear"
-        " el veredicto: si el programa no necesita ese nombre, cámbialo y califica otra vez"
-    )
+    return NAMESAKES_WARNING.format(", ".join(names))
 
 
 def explain_error(output: str) -> str:

@@ -12,6 +12,7 @@ from terminal import cli, console
 from terminal.config import ConfigError
 from tools.judge.results import VERDICTS, ChallengeResult
 from tools.judge.rules import RULES
+from tools.judge.submission import NAMESAKES_WARNING
 from tools.system import own_files
 
 COLUMNS = "archivo", "reto", "veredicto", "regla", "frase", "etapa", "warnings"
@@ -117,14 +118,20 @@ def _is_consistent_result_row(
 
     They do not if a teacher has added a mark or corrected the verdict.
     """
-    stages = re.match(r"pasa (\d) de (\d) etapas", sentence)
+    stages = re.match(r"pasa (\d) de (\d) etapas(; sin comprobar)?", sentence)
     if stages and not challenge:
-        expected = VERDICTS["valid" if stages[1] == stages[2] else "invalid"][0]
-        return verdict == expected and not rule and stage in ("", stages[1])
+        passed, total, is_unchecked = stages.groups()
+        expected = [VERDICTS["valid" if passed == total else "invalid"][0]]
+        if is_unchecked:
+            expected = [VERDICTS["unknown"][0]]
+        elif passed == "0":  # In a project of the course, it may be a shared module.
+            expected.append(VERDICTS["ungraded"][0])
+        return verdict in expected and not rule and stage in ("", passed)
     if stage or (challenge and warnings) or not re.fullmatch("[1-7]?", challenge):
         return False
     if verdict == VERDICTS["valid"][0]:
-        return not (rule or sentence)
+        names = re.search(r"\((.*?)\)", sentence)
+        return not rule and sentence == (NAMESAKES_WARNING.format(names[1]) if names else "")
     if verdict == VERDICTS["invalid"][0]:
         return rule in RULES.values()
     labels = VERDICTS["unknown"][0], VERDICTS["ungraded"][0]
