@@ -843,6 +843,31 @@ def test_a_past_picture_shows_nothing_that_the_board_has_told_later(page, shown)
             expect(text).to_be_visible(visible=is_shown)
 
 
+def test_a_paused_picture_keeps_what_the_board_had_told(page, shown):
+    log = WrittenLog(time.time() - 300)
+    loyalty, copy = log.start("loyalty"), log.publish("Ana")["loyalty"]
+    log.deliver(copy, loyalty)
+    log.ack(copy)
+    board = shown(log)
+    position = on_board(page, "log.last")
+    board.status = {
+        "chosen": True,
+        "position": position,
+        "work": {"lines": {}, "points": 100, "working": []},
+        "unconfirmed": {"count": 1, "names": ["Noa"]},
+    }
+    told = [page.get_by_text(text) for text in ("100 puntos", "al broker")]
+    for text in told:
+        expect(text).to_be_visible()
+    page.locator("#pause").dispatch_event("click")
+    work = {"lines": {}, "points": 200, "working": []}
+    board.status = {"chosen": True, "position": position + 1, "work": work}
+    for _ in range(3):  # One request may be older than this status.
+        page.wait_for_event("requestfinished", lambda request: request.url.endswith("/lesson"))
+    for text in told:
+        expect(text).to_be_visible()
+
+
 def test_a_message_that_is_done_before_the_class_answers_is_not_waited_for(page, shown):
     log = WrittenLog()
     email, copies = log.start("email"), log.publish("Noa")

@@ -233,8 +233,6 @@ function showStatus({position, since = 0, work: printed, outbox, unconfirmed}, p
     }
     work.notePrinted(printed, !dots.isBehind(log.last));
     showOutbox(outbox, unconfirmed);
-  } else {
-    forgetStatus();
   }
   diagram.focusOn(playing?.queues);
   diagram.update();
