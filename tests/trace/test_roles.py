@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import pytest
 
+from terminal import config
 from common import exchange
 from common.dead_letters import LOCK_QUEUE
 from common.exchange import DEAD_LETTER_QUEUE
@@ -25,6 +26,22 @@ def queue(name, exchange=None, key=None, ttl_ms=None):
     return BrokerQueue(
         name, {name: value for name, value in arguments.items() if value is not None}
     )
+
+
+def test_a_listing_without_the_type_of_its_queues_is_read(monkeypatch):
+    """LavinMQ 2.9.1 lists its queues in this way."""
+    binding = {"source": "user_events", "destination": "q", "destination_type": "queue"}
+    answers = {
+        "queues": [{"name": "q", "arguments": {}, "messages_ready": 2}],
+        "exchanges": [{"name": "user_events", "type": "fanout", "arguments": {}}],
+        "bindings": [binding | {"routing_key": "", "arguments": {}}],
+    }
+    monkeypatch.setattr(
+        listing.ManagementClient, "request", lambda _, __, path: answers.get(path.split("/")[0], [])
+    )
+    model = listing.fetch_topology(config.load({"RABBITMQ_URL": "amqp://127.0.0.1:9"}), 0.0)
+    assert (model.queues["q"].kind, model.queues["q"].ready) == ("", 2)
+    assert set(model.queues_bound_to("user_events")) == {"q"}
 
 
 @pytest.mark.parametrize("queue_type", ["quorum", "classic"])

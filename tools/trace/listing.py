@@ -183,7 +183,7 @@ def _parse_queue(queue: dict[str, Any], policies: Policies, overdue: int = 0) ->
     return BrokerQueue(
         name=queue["name"],
         arguments=arguments,
-        kind=queue["type"],
+        kind=queue.get("type", ""),  # LavinMQ lists no type.
         exclusive=queue.get("exclusive") is True,
         ready=queue.get("messages_ready") or 0,
         unacked=queue.get("messages_unacknowledged") or 0,
