@@ -1,4 +1,4 @@
-"""The poller on a broker whose management API does not respond."""
+"""The poller changes no queue, and works also if the management API does not respond."""
 
 from dataclasses import replace
 
@@ -42,6 +42,28 @@ def test_without_the_management_api_only_queues_that_exist_are_assumed(kit, monk
             assert set(filter(latest(Topology).is_kit_queue, latest(Topology).queues)) == of_the_kit
             channel.queue_delete("email_queue")
             wait_for(of_the_kit)
+    finally:
+        poller.close()
+        poller.join()
+
+
+@pytest.mark.slow
+def test_an_unused_queue_expires_while_it_is_counted(kit):
+    def counted():
+        all_counts = [result for result in results if isinstance(result, polling.QueueCounts)]
+        return all_counts[-1].ready if all_counts else {}
+
+    results = []
+    settings = replace(kit.settings, management_url=kit.node.management_url)
+    poller = polling.BrokerPoller(settings, results.append)
+    poller.start()
+    try:
+        with kit.channel() as channel:
+            arguments = {"x-queue-type": "classic", "x-expires": 4000}
+            channel.queue_declare("brief", durable=True, arguments=arguments)
+            channel.basic_consume("brief", lambda *_: None)  # It is in use until the block ends.
+            wait_until(lambda: "brief" in counted(), "its count")
+        wait_until(lambda: "brief" not in counted(), "the queue to expire")
     finally:
         poller.close()
         poller.join()

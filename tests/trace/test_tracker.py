@@ -486,9 +486,14 @@ def test_only_an_exclusive_or_auto_delete_queue_ends_with_its_consumer(wire, fla
     assert (row.durable, row.temporary) == (flag == "durable", flag != "durable")
 
 
-def test_an_exclusive_queue_is_counted_later(wire):
-    """A consumer with --ephemeral has such a queue."""
-    wire.set_topology(Topology([BrokerQueue("amq.gen-x", exclusive=True)], {EXCHANGE: "fanout"}))
+@pytest.mark.parametrize(
+    "fields",
+    [{"exclusive": True}, {"arguments": {"x-expires": 60_000}}],
+    ids=["exclusive", "expiring"],
+)
+def test_an_exclusive_or_expiring_queue_is_counted_later(wire, fields):
+    """A consumer with --ephemeral has an exclusive queue."""
+    wire.set_topology(Topology([BrokerQueue("amq.gen-x", **fields)], {EXCHANGE: "fanout"}))
     wire.publish(wire.connect("publisher"), event_message(queue="amq.gen-x"))
     for _ in range(6):
         wire.count(after_s=1.1, **{"amq.gen-x": 0})

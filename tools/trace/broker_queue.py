@@ -34,6 +34,11 @@ class BrokerQueue:
         return self.exclusive or self.auto_delete
 
     @property
+    def is_counted_from_listing(self) -> bool:
+        """Whether a passive declaration would be refused, or would keep it from expiring."""
+        return self.exclusive or "x-expires" in self.arguments
+
+    @property
     def ttl_s(self) -> float:
         """The message TTL, or 0 if messages do not expire."""
         ttl_ms = self.arguments.get("x-message-ttl")

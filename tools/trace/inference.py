@@ -19,7 +19,7 @@ from tools.trace.topology import Topology
 # Grace periods: how long a queue may count too few messages before they are considered missing.
 GRACE_S = 1.0  # A message is counted only when it is on disk, which takes a moment.
 RESTART_GRACE_S = 8.0  # After a restart, a quorum queue counts nothing until it has a leader.
-EXCLUSIVE_GRACE_S = 8.0  # Only the management API counts an exclusive queue (see polling.py).
+LISTING_GRACE_S = 8.0  # The management API's counts lag (see polling.py).
 DELIVERY_LIMIT_GRACE_S = 0.1  # For a released copy that has reached the delivery limit.
 
 # A copy that is this long overdue has left its retry queue, even if untracked messages keep the
@@ -138,8 +138,8 @@ class BrokerReconciler:
 
     def _count_grace_period_s(self, queue: str) -> float:
         definition = self._state.topology.queues.get(queue)
-        if definition and definition.exclusive:
-            return EXCLUSIVE_GRACE_S
+        if definition and definition.is_counted_from_listing:
+            return LISTING_GRACE_S
         may_be_quorum = not definition or definition.kind == "quorum"
         return RESTART_GRACE_S if queue in self._recovering and may_be_quorum else GRACE_S
 

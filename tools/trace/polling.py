@@ -172,8 +172,8 @@ class BrokerPoller(threading.Thread):
         """Report the counts. Raises one of LOST."""
         counts = QueueCounts(asked_at=time.time(), ready={}, consumers={})
         for queue in self._topology.queues.values():
-            if queue.exclusive or queue.kind == "stream":
-                counts.ready[queue.name] = queue.ready  # Only the management API can count these.
+            if queue.is_counted_from_listing or queue.kind == "stream":
+                counts.ready[queue.name] = queue.ready
             elif reply := self._declare_passively(queue.name):
                 counts.ready[queue.name] = reply.message_count or 0
                 counts.consumers[queue.name] = reply.consumer_count or 0
