@@ -1,4 +1,4 @@
-"""The scripts and the helpers before a stand-in for LavinMQ. None has run on LavinMQ itself."""
+"""The scripts and the helpers before a stand-in for LavinMQ. No test runs on LavinMQ itself."""
 
 import pika
 import pytest
