@@ -58,6 +58,7 @@ SECTIONS = {
 # The members of a class, by who uses them. The page lists the remaining ones last.
 OF_A_SERVICE = {
     "Subscriber": "run basic_consume once basic_ack retry dead_letter stop finish",
+    "SQLiteLedger": "once",
     "ConfirmedChannel": "publish basic_publish answers publish_again resume close blocked alarm",
     "OutboxSender": "run wake stop",
     "DeadLetters": "__iter__ replay basic_ack publish_copy ack_confirmed sleep",
