@@ -14,22 +14,22 @@ def chosen(
 ) -> Iterator[DeadLetter]:
     """Yield the dead letters that the flags choose, no faster than --rate.
 
-    If the queue has dead letters and none is chosen, print how many it has. With `keys`, yield only
-    those that it holds. `every` is for the pass after a question: it ignores --limit, and does not
-    print that number again."""
+    If the filters match none of the queue's dead letters, print how many it has. With `keys`, yield
+    only those that it holds. `every` is for the pass after a question: it ignores --limit, and does
+    not print that number again."""
 
     def matching() -> Iterator[DeadLetter]:
         total = skipped = 0
         for found in dead_letters:
             total += 1
-            if wanted(found, options) and (keys is None or key_of(found) in keys):
-                yield found
-            else:
+            if not wanted(found, options):
                 skipped += 1
+            elif keys is None or key_of(found) in keys:
+                yield found
         if total and skipped == total and not every:
             console.print_notice(
                 f"Ningún mensaje fallido coincide con el filtro, y en la cola hay {total}. Para ver"
-                " sus errores, usa --summary sin filtros."
+                " sus errores, ejecuta python dead_letter_consumer.py --summary sin filtros."
             )
 
     limited = itertools.islice(matching(), None if every else options.limit)
