@@ -46,6 +46,7 @@ TEACHERS_TABLES = {
     "a row more": OWN_TABLE + "Media;8\n",
     "a remark on a valid program": OWN_TABLE.replace("VÁLIDO;;;;", "VÁLIDO;;bien (un 9);;"),
     "a remark after a warning": RELEASED_TABLES["80fd082e"].replace("otra vez", "otra vez: un 9"),
+    "a remark inside a warning": RELEASED_TABLES["80fd082e"].replace("json/", "json/, un 9"),
     "a decided verdict": RELEASED_TABLES["80fd082e"].replace("DESCONOCIDO", "NO VÁLIDO"),
 }
 

@@ -130,7 +130,7 @@ def _is_consistent_result_row(
     if stage or (challenge and warnings) or not re.fullmatch("[1-7]?", challenge):
         return False
     if verdict == VERDICTS["valid"][0]:
-        names = re.search(r"\((.*?)\)", sentence)
+        names = re.search(r"\(((?:\w+(?:\.py|/)(?:, )?)+)\)", sentence)
         return not rule and sentence == (NAMESAKES_WARNING.format(names[1]) if names else "")
     if verdict == VERDICTS["invalid"][0]:
         return rule in RULES.values()
