@@ -1,5 +1,6 @@
 """`.venv` without Internet: made from the folder `paquetes`, copied, or brought by the user."""
 
+import hashlib
 import os
 import re
 import shutil
@@ -277,6 +278,15 @@ def test_new_requirements_keep_what_the_user_added_to_the_kits_environment(folde
     users = add_users_package(folder / ".venv")
     (folder / "requirements.txt").write_text(f"{NAME}>=1.0\n")
     assert said_by(ensured(folder)) == "hola\n" and users.exists()
+    assert environment.is_current(folder / ".venv", folder / "requirements.txt")
+
+
+def test_an_environment_that_version_11_0_made_needs_no_download(folder):
+    released = f"{NAME}==1.0\npython-dotenv==1.2.4\n".encode()
+    stamp = f"{environment.THIS_PYTHON} {hashlib.sha256(released).hexdigest()}"
+    (folder / ".venv" / "kit-stamp").write_text(stamp)
+    (folder / "requirements.txt").write_bytes(released.replace(b"1.2.4", b"1.2.5"))
+    assert said_by(ensured(folder)) == "hola\n"
     assert environment.is_current(folder / ".venv", folder / "requirements.txt")
 
 
