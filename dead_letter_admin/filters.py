@@ -29,7 +29,7 @@ def chosen(
         if total and skipped == total and not every:
             console.print_notice(
                 f"Ningún mensaje fallido coincide con el filtro, y en la cola hay {total}. Para ver"
-                " sus errores, ejecuta python dead_letter_consumer.py --summary sin filtros."
+                " sus errores, usa --summary sin filtros."
             )
 
     limited = itertools.islice(matching(), None if every else options.limit)

@@ -37,6 +37,7 @@ OTHER_COMMAND = re.compile(r"(docker|firewall-cmd|socketfilterfw)\b[^\n,;]*|--fo
 # Not each program that imports these modules prints these flags. Each flag is for the one named.
 MEANT_FOR = {
     ("dead_letter_admin/export.py", "--export"): "dead_letter_consumer.py",
+    ("dead_letter_admin/filters.py", "--summary"): "dead_letter_consumer.py",
     ("ecomarket/dead_letters.py", "--queue"): "dead_letter_consumer.py",
     ("ecomarket/dead_letters.py", "--queue-type"): "dead_letter_consumer.py",
     ("ecomarket/events.py", "--nombre"): "events_publisher_levels.py",
