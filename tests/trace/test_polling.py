@@ -49,9 +49,9 @@ def test_without_the_management_api_only_queues_that_exist_are_assumed(kit, monk
 
 @pytest.mark.slow
 def test_an_unused_queue_expires_while_it_is_counted(kit):
-    def counted():
+    def counted(what="ready"):
         all_counts = [result for result in results if isinstance(result, polling.QueueCounts)]
-        return all_counts[-1].ready if all_counts else {}
+        return getattr(all_counts[-1], what) if all_counts else {}
 
     results = []
     settings = replace(kit.settings, management_url=kit.node.management_url)
@@ -62,7 +62,7 @@ def test_an_unused_queue_expires_while_it_is_counted(kit):
             arguments = {"x-queue-type": "classic", "x-expires": 4000}
             channel.queue_declare("brief", durable=True, arguments=arguments)
             channel.basic_consume("brief", lambda *_: None)  # It is in use until the block ends.
-            wait_until(lambda: "brief" in counted(), "its count")
+            wait_until(lambda: counted("consumers").get("brief") == 1, "its consumer")
         wait_until(lambda: "brief" not in counted(), "the queue to expire")
     finally:
         poller.close()

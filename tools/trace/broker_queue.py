@@ -23,6 +23,7 @@ class BrokerQueue:
     declared_arguments: Mapping[str, Any] = field(default_factory=lambda: _SAME_ARGUMENTS)
     has_unknown_policy: bool = False  # A policy applies, but the user may not read it.
     overdue: int = 0  # Messages that expired a while ago, and that the broker has not moved.
+    has_consumers: bool = False
 
     def __post_init__(self) -> None:
         if self.declared_arguments is _SAME_ARGUMENTS:
@@ -36,7 +37,7 @@ class BrokerQueue:
     @property
     def is_counted_from_listing(self) -> bool:
         """Whether a passive declaration would be refused, or would keep it from expiring."""
-        return self.exclusive or "x-expires" in self.arguments
+        return self.exclusive or ("x-expires" in self.arguments and not self.has_consumers)
 
     @property
     def ttl_s(self) -> float:

@@ -129,12 +129,10 @@ def _has_alarm(client: ManagementClient) -> bool:
 def _list_queues(client: ManagementClient, vhost: str) -> list[dict]:
     """Return the queues, with their effective policies as far as those are known.
 
-    The listing without statistics names each queue's policy, but often lacks its definition. That
-    is then taken from the full listing, unless this still lags and names another policy."""
+    The listing without statistics lacks the consumers, and often the definition of a policy. Those
+    are taken from the full listing, unless this still lags and names another policy."""
     queues = client.live_queues(vhost)
-    if all(EFFECTIVE_POLICY in queue for queue in queues):
-        return queues
-    columns = f"name,policy,operator_policy,delivery_limit,{EFFECTIVE_POLICY}"
+    columns = f"name,consumers,policy,operator_policy,delivery_limit,{EFFECTIVE_POLICY}"
     full = {
         queue["name"]: queue for queue in client.request("GET", f"queues/{vhost}?columns={columns}")
     }
@@ -192,6 +190,7 @@ def _parse_queue(queue: dict[str, Any], policies: Policies, overdue: int = 0) ->
         declared_arguments=queue["arguments"],
         has_unknown_policy=bool(queue.get("policy")) and not (named or effective),
         overdue=overdue,
+        has_consumers=bool(queue.get("consumers")),
     )
 
 
