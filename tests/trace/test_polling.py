@@ -7,7 +7,7 @@ import pytest
 from common import exchange
 from tests.support.waiting import wait_until
 from tools.trace import polling
-from tools.trace.topology import Topology
+from tools.trace.topology import BrokerQueue, Topology
 
 
 @pytest.mark.slow
@@ -67,3 +67,19 @@ def test_an_unused_queue_expires_while_it_is_counted(kit):
     finally:
         poller.close()
         poller.join()
+
+
+@pytest.mark.slow
+def test_a_listing_from_before_a_restart_gives_no_count(kit):
+    results = []
+    poller = polling.BrokerPoller(kit.settings, results.append)
+    with kit.channel() as channel:
+        arguments = {"x-queue-type": "classic", "x-expires": 60_000}
+        channel.queue_declare("brief", durable=True, arguments=arguments)
+    poller._topology = Topology([BrokerQueue("brief", arguments, ready=3)], asked_at=1.0)
+    poller._connect()
+    try:
+        poller._read_counts()
+    finally:
+        poller._disconnect()
+    assert [counts.ready for counts in results] == [{"brief": 0}]

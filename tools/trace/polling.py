@@ -171,8 +171,10 @@ class BrokerPoller(threading.Thread):
     def _read_counts(self) -> None:
         """Report the counts. Raises one of LOST."""
         counts = QueueCounts(asked_at=time.time(), ready={}, consumers={})
+        # A listing from before a restart still counts the messages that the restart has lost.
+        is_listing_current = self._topology.asked_at > self._broker_up_since
         for queue in self._topology.queues.values():
-            if queue.is_counted_from_listing or queue.kind == "stream":
+            if (queue.is_counted_from_listing and is_listing_current) or queue.kind == "stream":
                 counts.ready[queue.name] = queue.ready
             elif reply := self._declare_passively(queue.name):
                 counts.ready[queue.name] = reply.message_count or 0
