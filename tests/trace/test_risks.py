@@ -26,6 +26,7 @@ from tools.wire.events import (
     ConsumerStarted,
     Message,
     Published,
+    QueueDeclaration,
     RequestRefused,
     TopologyChanged,
 )
@@ -400,6 +401,13 @@ def test_a_refused_request_is_explained(board, mistake, words):
             mistake(channel)
     wait_until(lambda: words in board.snapshot().refusal, words, lambda: board.snapshot().refusal)
     assert not any("solo pregunta" in snapshot.refusal for snapshot in board.snapshots())
+
+
+def test_an_unknown_queue_type_is_not_named_as_a_difference():
+    declaration = QueueDeclaration("q", arguments={"x-max-length": 5})
+    queue = BrokerQueue("q", kind="")
+    differences = refusals._describe_queue_differences(queue, declaration, "x-max-length")
+    assert differences == "sin x-max-length"
 
 
 @pytest.mark.parametrize(

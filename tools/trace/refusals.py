@@ -133,8 +133,9 @@ def _describe_queue_differences(
 
     The broker reports only the first difference that it finds, whose name is `reported`.
     """
-    existing = _queue_properties(queue, queue.declared_arguments) | {"x-queue-type": queue.kind}
     requested = {"x-queue-type": "classic"} | _queue_properties(declaration, declaration.arguments)
+    kind = queue.kind or requested["x-queue-type"]  # An unknown kind is no difference.
+    existing = _queue_properties(queue, queue.declared_arguments) | {"x-queue-type": kind}
     different = [
         name
         for name in dict.fromkeys((*COMPARED_QUEUE_PROPERTIES, reported))
