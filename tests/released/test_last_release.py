@@ -15,9 +15,11 @@ from tests.support.releases import VERSIONS, unpack, unpack_today
 from tests.support.selection import CORE_FOLDERS
 from tools.commands.test import SHARED_NODE
 
-# Each test that does not run, and why. Nor do the folders outside CORE_FOLDERS: they test the
-# pages, the layout, or tools/, which is offered through its commands only.
-LEFT_OUT: dict[str, str] = {}
+# Each test or file that does not run, and why. Nor do the folders outside CORE_FOLDERS: they test
+# the pages, the layout, or tools/, which is offered through its commands only.
+LEFT_OUT = {
+    "tests/common/test_patches.py": "it reads the check of Python's version from kit.py's source",
+}
 
 
 @pytest.mark.heavy(reason="it repeats tests of which CI runs today's version")
@@ -27,6 +29,7 @@ LEFT_OUT: dict[str, str] = {}
 def test_the_quick_tests_of_the_last_release_pass(shared_node, tmp_path, folder):
     release = unpack(VERSIONS[-1], tmp_path / "release", "tests", "pyproject.toml")
     files = [f"tests/{folder}/{file.name}" for file in release.glob(f"tests/{folder}/test_*.py")]
+    files = [file for file in files if file not in LEFT_OUT]  # --deselect would still import it
     assert files
     tests = [test for file in sorted(files) for test in changed_tests(release, paths.ROOT, file)]
     if not tests:
