@@ -17,6 +17,7 @@ gone. The other modules hold earlier code, and are loaded only for a program tha
     9.0      7331dc3
     10.0     729ae5a7
     11.0     80fd082e
+    11.1     210a907e
 """
 
 import sys

@@ -17,9 +17,7 @@ from tools.commands.test import SHARED_NODE
 
 # Each test or file that does not run, and why. Nor do the folders outside CORE_FOLDERS: they test
 # the pages, the layout, or tools/, which is offered through its commands only.
-LEFT_OUT = {
-    "tests/common/test_patches.py": "it reads the check of Python's version from kit.py's source",
-}
+LEFT_OUT: dict[str, str] = {}
 
 
 @pytest.mark.heavy(reason="it repeats tests of which CI runs today's version")

@@ -16,6 +16,7 @@ from tests.support.releases import (
     EIGHTH,
     ELEVENTH,
     FIFTH,
+    FOURTEENTH,
     FOURTH,
     NINTH,
     RELEASED,
@@ -49,6 +50,7 @@ ACCEPTED = {
     ELEVENTH: (),
     TWELFTH: (),
     THIRTEENTH: (),
+    FOURTEENTH: (),
 }
 
 
