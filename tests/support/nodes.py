@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from terminal.config import MANAGEMENT_PORT
+from terminal.greeting import read_greeting
 from terminal.management import PORT_OFFSET
 from tools.brokers.container import Container
 from tools.brokers.install import find_server
@@ -93,3 +94,9 @@ class RelayedNode:
 
     def __getattr__(self, name: str):
         return getattr(self._node, name)
+
+
+def skip_before_rabbitmq_4_3(node) -> None:
+    version = read_greeting(node.url).version
+    if [int(number) for number in version.split(".")[:2]] < [4, 3]:
+        pytest.skip("it needs RabbitMQ 4.3")
