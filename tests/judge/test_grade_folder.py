@@ -49,6 +49,11 @@ TEACHERS_TABLES = {
     "a remark inside a warning": RELEASED_TABLES["80fd082e"].replace("json/", "json/, un 9"),
     "a decided verdict": RELEASED_TABLES["80fd082e"].replace("DESCONOCIDO", "NO VÁLIDO"),
 }
+UNSEEN_EDITS = {  # These tables still have the format of grade.
+    "a remark in a sentence": OWN_TABLE.replace("faltan 3", "faltan 3: hablar con Leo"),
+    "another possible verdict": RELEASED_TABLES["80fd082e"].replace("SIN CALIFICAR", "NO VÁLIDO"),
+    "a file in a warning": RELEASED_TABLES["80fd082e"].replace("json/", "json/, mirar.py"),
+}
 
 
 @pytest.fixture(autouse=True)
@@ -199,6 +204,38 @@ def test_a_remark_added_to_a_sentence_of_the_table_is_kept(notes, capsys):
     assert "se sustituye" not in capsys.readouterr().out
     notes.write_bytes(notes.read_bytes().replace(b"sin cambios", b"sin cambios: un 2"))
     assert_refused(notes, capsys)
+
+
+@pytest.mark.parametrize("text", UNSEEN_EDITS.values(), ids=UNSEEN_EDITS)
+@pytest.mark.windows(reason="Windows renames no file that is open")
+def test_a_moved_table_is_kept_as_a_backup_that_gets_no_row(text, notes, capsys):
+    notes.write_text(text, encoding="utf-8-sig")
+    before = notes.read_bytes()
+    assert grade_all(notes.parent, notes) == cli.EXIT_OK
+    assert "se llama ahora notas.csv.orig." in capsys.readouterr().out
+    assert grade_all(notes.parent, notes) == cli.EXIT_OK  # Its digest now proves it unchanged.
+    assert [file.read_bytes() for file in notes.parent.glob("notas.csv.*")] == [before]
+    assert [*rows(notes)] == [starter(1).name]
+
+
+def test_an_earlier_backup_of_the_table_stays_and_a_later_one_gets_no_row_either(notes):
+    earlier, later = notes.with_name("notas.csv.orig"), notes.with_name("notas.csv.orig2")
+    earlier.write_bytes(b"earlier")
+    notes.write_bytes(OWN_TABLE.encode())
+    for _ in range(2):
+        assert grade_all(notes.parent, notes) == cli.EXIT_OK
+    assert (earlier.read_bytes(), later.read_bytes()) == (b"earlier", OWN_TABLE.encode())
+    assert [*rows(notes)] == [starter(1).name]
+
+
+@pytest.mark.not_on_windows("a symbolic link needs a privilege there")
+def test_a_table_behind_a_symbolic_link_is_replaced_where_it_is(notes):
+    target = notes.with_name("compartida.csv")
+    target.write_bytes(OWN_TABLE.encode())
+    notes.symlink_to(target)
+    assert grade_all(notes.parent, notes) == cli.EXIT_OK
+    assert notes.is_symlink() and [*rows(target)] == [starter(1).name]
+    assert notes.with_name("compartida.csv.orig").read_bytes() == OWN_TABLE.encode()
 
 
 def test_a_table_that_a_spreadsheet_has_open_is_told_before_anything_is_graded(
