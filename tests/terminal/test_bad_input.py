@@ -13,7 +13,7 @@ from pathlib import Path
 import pika
 import pytest
 
-from terminal import config, problems
+from terminal import cli, config, problems
 from tests.support import smoke
 from tests.support.accounts import own_user, set_permissions
 from tests.support.kit import Kit
@@ -167,6 +167,28 @@ def test_a_wrong_flag_of_kit_py_gets_the_same_hints(line, words, capsys):
     with pytest.raises(SystemExit) as end:
         build_parser().parse_args(line.split())
     assert end.value.code == 2 and words in capsys.readouterr().err
+
+
+@pytest.mark.parametrize("script", [*SCRIPTS, "users_service.py"])
+def test_a_repeated_flag_is_named_once_on_stderr_without_its_values(offline_kit, script):
+    urls = "--url", offline_kit.url, f"--url={offline_kit.url}", "--url", offline_kit.url
+    result = offline_kit.call(script, *urls, "--queue-type", "unknown")  # It ends the script.
+    assert result.stderr.count("Aviso: --url está repetido, y solo se usa su último valor.") == 1
+    assert result.stdout == "" and SECRET not in result.stderr
+
+
+def test_a_flag_that_loses_no_value_gets_no_warning(capsys):
+    parser = cli.Parser("")
+    parser.add_argument("--key", action="append")
+    parser.value("--nombre", str, "NOMBRE", "")
+    options = parser.parse_args(["--json", "--json", "--key=a", "--key=b", "--nombre=--nombre"])
+    assert (options.key, options.nombre) == (["a", "b"], "--nombre")
+    assert "repetido" not in capsys.readouterr().err
+
+
+def test_kit_py_does_not_warn_of_a_repeated_flag_because_it_restarts_itself(capsys):
+    assert build_parser().parse_args(["grade", "retos", "--seed", "1", "--seed", "2"]).seed == 2
+    assert capsys.readouterr().err == ""
 
 
 def test_a_folder_for_kit_py_may_have_typographic_quotes():
