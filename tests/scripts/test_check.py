@@ -9,9 +9,11 @@ import pytest
 
 from common.exchange import topology
 from tests.faults.cluster import Cluster
+from tests.support.dead_letters import DLQ, SCRIPT, dead_letter
 from tests.support.kit import Kit
+from tests.support.nodes import skip_before_rabbitmq_4_3
 from tests.support.refusals import SETUP
-from tests.support.smoke import beside_a_team, vhost_of
+from tests.support.smoke import beside_a_team, smoke, vhost_of
 from tests.support.waiting import wait_until
 from tools.brokers.sync_channel import Refused
 
@@ -160,3 +162,43 @@ def test_an_operator_policy_is_named_as_one_right_after_it_is_set(team):
     assert checked.returncode == 1 and "política de operador «policy0»" in checked.stdout
     assert "list_operator_policies" in checked.stderr and "list_policies" not in checked.stderr
     assert "consulta al proveedor" in checked.stderr and "Quita" not in checked.stderr
+
+
+def delay_retries(kit, queue: str, kind: str) -> None:
+    skip_before_rabbitmq_4_3(kit.node)
+    put_policies(kit, queue, {"delayed-retry-type": kind, "delayed-retry-min": 600_000})
+
+
+@pytest.mark.slow
+@pytest.mark.only_on_rabbitmq("4.3", reason="older quorum queues have no delayed retries")
+@pytest.mark.parametrize(
+    "queue_type, queue, kind, hides",
+    [
+        ("quorum", DLQ, "all", True),
+        ("quorum", DLQ, "returned", True),
+        ("quorum", DLQ, "failed", False),
+        ("quorum", "email_queue", "all", False),
+        ("classic", DLQ, "all", False),
+    ],
+)
+def test_delayed_retries_are_named_only_if_a_look_hides_the_dead_letters(
+    kit, queue_type, queue, kind, hides
+):
+    kit = kit.using(queue_type=queue_type).with_api()
+    delay_retries(kit, queue, kind)
+    kit.declare()
+    dead_letter(kit)
+    checked = kit.call(SETUP, "--check")
+    assert checked.returncode == (1 if hides else 0), checked.stdout
+    assert (f"delayed-retry-type = {kind} en {DLQ}" in checked.stdout) == hides
+    kit.call(SCRIPT, "--summary")
+    assert len(kit.messages(DLQ)) == (0 if hides else 1)
+
+
+@pytest.mark.slow
+@pytest.mark.only_on_rabbitmq("4.3", reason="older quorum queues have no delayed retries")
+def test_doctor_and_smoke_also_name_a_policy_that_hides_the_dead_letters(team):
+    delay_retries(team, DLQ, "all")
+    doctor = team.run("kit.py", "doctor")
+    assert doctor.returncode == 1 and "delayed-retry-type = all" in doctor.stdout
+    assert "delayed-retry-type = all" in smoke(team).failure("queues", "policy")
