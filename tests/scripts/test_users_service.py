@@ -26,6 +26,7 @@ from tests.support.signups import (
     without_broker,
 )
 from tests.support.waiting import WAIT_S
+from tools.system.ports import free_port
 
 pytestmark = [
     pytest.mark.any_broker,
@@ -484,8 +485,9 @@ def test_a_report_creates_no_file(offline):
 
 
 def listening_on_ipv6() -> socket.socket:
+    """Listen on a port that is also free on 127.0.0.1, and reserved for this process."""
     try:
-        return socket.create_server(("::1", 0), family=socket.AF_INET6)
+        return socket.create_server(("::1", free_port()), family=socket.AF_INET6)
     except OSError:
         pytest.skip("this computer has no ::1")
 
