@@ -1,5 +1,6 @@
 """The poller changes no queue, and works also if the management API does not respond."""
 
+import math
 from dataclasses import replace
 
 import pytest
@@ -48,7 +49,9 @@ def test_without_the_management_api_only_queues_that_exist_are_assumed(kit, monk
 
 
 @pytest.mark.slow
-def test_an_unused_queue_expires_while_it_is_counted(kit):
+@pytest.mark.also_on_rabbitmq("3.10", reason="the broker decides what renews a queue")
+@pytest.mark.parametrize("kind", ["classic", "quorum"])
+def test_an_unused_queue_expires_while_it_is_counted(kit, kind):
     def counted(what="ready"):
         all_counts = [result for result in results if isinstance(result, polling.QueueCounts)]
         return getattr(all_counts[-1], what) if all_counts else {}
@@ -59,7 +62,7 @@ def test_an_unused_queue_expires_while_it_is_counted(kit):
     poller.start()
     try:
         with kit.channel() as channel:
-            arguments = {"x-queue-type": "classic", "x-expires": 4000}
+            arguments = {"x-queue-type": kind, "x-expires": 4000}
             channel.queue_declare("brief", durable=True, arguments=arguments)
             channel.basic_consume("brief", lambda *_: None)  # It is in use until the block ends.
             wait_until(lambda: counted("consumers").get("brief") == 1, "its consumer")
@@ -70,13 +73,18 @@ def test_an_unused_queue_expires_while_it_is_counted(kit):
 
 
 @pytest.mark.slow
-def test_a_listing_from_before_a_restart_gives_no_count(kit):
+@pytest.mark.parametrize(
+    "kind, listed_at", [("classic", 1.0), ("quorum", math.inf)], ids=["before a restart", "quorum"]
+)
+def test_an_old_listing_or_that_of_an_expiring_quorum_queue_gives_no_count(kit, kind, listed_at):
     results = []
     poller = polling.BrokerPoller(kit.settings, results.append)
     with kit.channel() as channel:
-        arguments = {"x-queue-type": "classic", "x-expires": 60_000}
+        arguments = {"x-queue-type": kind, "x-expires": 60_000}
         channel.queue_declare("brief", durable=True, arguments=arguments)
-    poller._topology = Topology([BrokerQueue("brief", arguments, ready=3)], asked_at=1.0)
+    poller._topology = Topology(
+        [BrokerQueue("brief", arguments, kind, ready=3)], asked_at=listed_at
+    )
     poller._connect()
     try:
         poller._read_counts()
