@@ -344,6 +344,34 @@ def test_a_program_of_others_is_named_and_waited_for(up):
     wait_until(lambda: cut_off.is_closed, "the end of the connection")
 
 
+@pytest.mark.heavy(reason="it waits for the board's patience to run out")
+def test_an_idle_client_that_the_broker_has_disconnected_is_announced_and_waited_for(up):
+    board = Board(up)
+    impatient, named = pika.URLParameters(up.url), pika.URLParameters(up.url)
+    impatient.heartbeat = 1  # A BlockingConnection that is not used sends none.
+    named.client_properties = {"connection_name": "almacén"}
+    with pytest.warns(DeprecationWarning, match="BlockingConnection"):
+        idle = pika.BlockingConnection(impatient)
+    wait_until(lambda: "missed heartbeats" in up.node.log(), "the broker to end the connection")
+    with SyncChannel(named):
+        board.process.process.send_signal(signal.SIGINT)
+        board.process.wait_for("Siguen conectados a través del tablero: almacén.")
+    board.process.wait_for("Siguen conectados a través del tablero: programas sin identificar.")
+    assert board.process.process.poll() is None
+    with pytest.raises(pika.exceptions.AMQPError):
+        idle.channel()  # It now notices the end, and closes its socket.
+    assert board.process.end() == 0
+
+
+@pytest.mark.heavy(reason="it waits for the board to disconnect the views")
+def test_ctrl_c_ends_the_board_quietly_beside_the_live_views(up):
+    board = Board(up)
+    up.start("dead_letter_consumer.py").wait_for("Mirando")
+    up.start("setup_queues.py", "--watch").wait_for("todo vacío")
+    assert board.process.interrupt() == 0, board.process.text()
+    assert "Siguen conectados" not in board.process.text()
+
+
 @pytest.mark.heavy(reason="it waits for its node to start again")
 def test_the_board_may_start_before_the_broker(up):
     """On a machine where it finds nothing to start one with."""
