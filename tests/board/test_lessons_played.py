@@ -38,6 +38,12 @@ CAPTIONS = {
     "08-01": "lo aparta como fallido",
     "10-01": "lo rechaza, y el broker lo aparta",
 }
+# Every consumer of a lesson passes through the board, so this sentence must not even flash.
+WATCH_FOR_OUTSIDE_CONSUMER = """new MutationObserver(() => {
+    if (document.body?.textContent.includes("su consumidor no pasa por el tablero")) {
+        sessionStorage.outsideConsumer = document.getElementById("diagram").innerText;
+    }
+}).observe(document, {childList: true, subtree: true})"""
 
 
 @pytest.fixture(scope="module")
@@ -97,6 +103,7 @@ def test_two_clicks_lead_to_the_first_event(reader, request):
 def test_a_lesson_is_played_to_its_end_and_can_be_read_on_every_screen(
     reader, lesson, smtp_python, tmp_path
 ):
+    reader.page.add_init_script(WATCH_FOR_OUTSIDE_CONSUMER)
     reader.open(lesson.name)
     expect(reader.page.locator("#lesson-name")).to_have_text(lesson.title)
     with MailServer(smtp_python, tmp_path / "mail") as reader.mail:
@@ -132,6 +139,7 @@ def test_a_lesson_is_played_to_its_end_and_can_be_read_on_every_screen(
     expect(reader.page.get_by_role("dialog")).to_contain_text(
         "kit.py build" if is_last else "Seguir con «"
     )
+    assert reader.page.evaluate("sessionStorage.outsideConsumer") is None
     assert not (reader.kit.state / "users.db").exists()  # that file is the student's
     assert lesson.name in (reader.kit.state / "lecciones.json").read_text()
     if not is_last:
