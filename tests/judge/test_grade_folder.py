@@ -207,12 +207,12 @@ def test_a_remark_added_to_a_sentence_of_the_table_is_kept(notes, capsys):
 
 
 @pytest.mark.parametrize("text", UNSEEN_EDITS.values(), ids=UNSEEN_EDITS)
-@pytest.mark.windows(reason="Windows renames no file that is open")
+@pytest.mark.windows(reason="teachers edit the table on Windows")
 def test_a_moved_table_is_kept_as_a_backup_that_gets_no_row(text, notes, capsys):
     notes.write_text(text, encoding="utf-8-sig")
     before = notes.read_bytes()
     assert grade_all(notes.parent, notes) == cli.EXIT_OK
-    assert "se llama ahora notas.csv.orig." in capsys.readouterr().out
+    assert f"se conserva en {notes}.orig." in capsys.readouterr().out
     assert grade_all(notes.parent, notes) == cli.EXIT_OK  # Its digest now proves it unchanged.
     assert [file.read_bytes() for file in notes.parent.glob("notas.csv.*")] == [before]
     assert [*rows(notes)] == [starter(1).name]
@@ -229,13 +229,16 @@ def test_an_earlier_backup_of_the_table_stays_and_a_later_one_gets_no_row_either
 
 
 @pytest.mark.not_on_windows("a symbolic link needs a privilege there")
-def test_a_table_behind_a_symbolic_link_is_replaced_where_it_is(notes):
+def test_a_replaced_table_keeps_its_link_and_its_permissions(notes):
     target = notes.with_name("compartida.csv")
     target.write_bytes(OWN_TABLE.encode())
+    target.chmod(0o600)
     notes.symlink_to(target)
     assert grade_all(notes.parent, notes) == cli.EXIT_OK
     assert notes.is_symlink() and [*rows(target)] == [starter(1).name]
-    assert notes.with_name("compartida.csv.orig").read_bytes() == OWN_TABLE.encode()
+    backup = notes.with_name("notas.csv.orig")
+    assert backup.read_bytes() == OWN_TABLE.encode()
+    assert [file.stat().st_mode & 0o777 for file in (target, backup)] == [0o600, 0o600]
 
 
 def test_a_table_that_a_spreadsheet_has_open_is_told_before_anything_is_graded(

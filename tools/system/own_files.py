@@ -49,14 +49,14 @@ def move_to_backup_if_changed(
 
 
 def move_to_backup(file: Path) -> Path:
-    """Rename the file to NAME.orig, and return its new path.
+    """Rename the file to its backup_path(), and return that path."""
+    return file.rename(backup_path(file))
 
-    If that name is taken, use NAME.orig2, and so on.
-    """
+
+def backup_path(file: Path) -> Path:
+    """Return NAME.orig beside the file or, if that name is taken, NAME.orig2, and so on."""
     names = (f"{file.name}.orig{number if number > 1 else ''}" for number in count(1))
-    return file.rename(
-        next(path for path in map(file.with_name, names) if not os.path.lexists(path))
-    )
+    return next(path for path in map(file.with_name, names) if not os.path.lexists(path))
 
 
 def _digest_path(file: Path, state: Path) -> Path:
