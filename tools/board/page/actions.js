@@ -56,7 +56,7 @@ export const CONSUMER_ACTIONS = [
 ];
 
 function whyNobody(consumer, program) {
-  return program ? "" : `No hay ningún consumidor de ${consumer} en marcha.`;
+  return program ? "" : `El tablero no ve ningún consumidor de ${consumer}.`;
 }
 
 function whyNotOurs(consumer, program) {
