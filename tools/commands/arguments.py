@@ -154,7 +154,8 @@ def add_grade_flags(parser: KitArgumentParser) -> None:
         type=Path,
         metavar="ARCHIVO.csv",
         help="de una carpeta: una tabla para la hoja de cálculo, una fila por programa y"
-        " reto; solo sustituye una tabla suya y, si puede tener cambios, la copia a .orig",
+        " reto; solo sustituye una tabla suya en la que no nota cambios; si duda, guarda antes"
+        " una copia .orig",
     )
     add_course_flag(parser, "con los retos")
     parser.add_argument("--json", action="store_true", help="el veredicto, como un JSON por línea")
