@@ -18,6 +18,7 @@ gone. The other modules hold earlier code, and are loaded only for a program tha
     10.0     729ae5a7
     11.0     80fd082e
     11.1     210a907e
+    11.2     fd771b8c
 """
 
 import sys

@@ -17,12 +17,7 @@ from tools.commands.test import SHARED_NODE
 
 # Each test or file that does not run, and why. Nor do the folders outside CORE_FOLDERS: they test
 # the pages, the layout, or tools/, which is offered through its commands only.
-LEFT_OUT = {
-    "tests/scripts/test_dead_letters.py::"
-    "test_a_filter_that_matches_nothing_says_once_how_many_there_are": (
-        "it expects a total for the queue, which is wrong while another program holds a dead letter"
-    ),
-}
+LEFT_OUT: dict[str, str] = {}
 
 
 @pytest.mark.heavy(reason="it repeats tests of which CI runs today's version")

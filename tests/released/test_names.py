@@ -15,6 +15,7 @@ from tests.support.paths import PACKAGES, ROOT, copy_packages
 from tests.support.releases import (
     EIGHTH,
     ELEVENTH,
+    FIFTEENTH,
     FIFTH,
     FOURTEENTH,
     FOURTH,
@@ -51,6 +52,7 @@ ACCEPTED = {
     TWELFTH: (),
     THIRTEENTH: (),
     FOURTEENTH: (),
+    FIFTEENTH: (),
 }
 
 
