@@ -1,0 +1,71 @@
+"""Which columns of a class list hold the name. Accounts are matched by the name that is read."""
+
+import pytest
+
+from tools.classroom.roster import InvalidRoster, read_names
+
+SIBLINGS = ["Ana María López García", "Íñigo López García"]
+
+
+def names_in(tmp_path, *lines):
+    (tmp_path / "alumnos.csv").write_text("\n".join(lines), encoding="utf-8")
+    return [person.name for person in read_names(tmp_path / "alumnos.csv")]
+
+
+@pytest.mark.parametrize(
+    "header",
+    [
+        "APELLIDO1;APELLIDO2;NOMBRE1;NOMBRE2",
+        "Primer apellido;Segundo apellido;Primer nombre;Segundo nombre",
+        "Paterno;Materno;1er nombre;2do nombre",
+    ],
+)
+def test_a_name_in_four_columns_is_read_whole(tmp_path, header):
+    assert names_in(tmp_path, header, "López;García;Ana;María", "López;García;Íñigo;") == SIBLINGS
+
+
+@pytest.mark.parametrize(
+    "header",
+    [
+        "Paterno;Materno;Nombre",
+        "Ap. Paterno;Ap. Materno;Nombre(s)",
+        "Ap. Pat.;Ap. Mat.;Nombre",
+        "ApellidoPaterno;ApellidoMaterno;Nombres",
+        "1° Apellido;2° Apellido;Nombre",
+    ],
+)
+def test_an_ambiguous_header_completes_the_given_names(tmp_path, header):
+    assert names_in(tmp_path, header, "López;García;Ana María", "López;García;Íñigo") == SIBLINGS
+
+
+@pytest.mark.parametrize(
+    "header", ["First Name [Required],Last Name [Required]", "Nombre/s,Apellidos/s"]
+)
+def test_a_header_with_an_importers_ending_is_read(tmp_path, header):
+    assert names_in(tmp_path, header, "Ana María,López García", "Íñigo,López García") == SIBLINGS
+
+
+@pytest.mark.parametrize(
+    "lines",
+    [
+        ["Nombre;Mat;Len", "Ana Gil;bien;mal"],
+        ["Nombre;Nombre2", "Ana Gil;Leo Ruiz"],
+        ["Nombre;Apellidos;Nombre2", "Ana;Gil;Leo"],
+        ["Alumno;Paterno;Primer nombre", "Ana Gil;Ruiz;Leo"],
+        ["Nombre;Apellidos;Nombre completo (tutor)", "Ana;Gil;Leo Ruiz"],
+        ["Alumnos (2º DAM)", "Ana Gil"],
+    ],
+    ids=lambda lines: lines[0],
+)
+def test_a_header_that_completes_no_name_adds_nothing_to_it(tmp_path, lines):
+    assert names_in(tmp_path, *lines) == ["Ana Gil"]
+
+
+@pytest.mark.parametrize("header", [[], ["Apellidos,Nombre"]])
+def test_a_student_with_the_surname_paterno_is_no_header(tmp_path, header):
+    assert names_in(tmp_path, *header, "Paterno,Ana", "Ruiz,Leo") == ["Ana Paterno", "Leo Ruiz"]
+
+
+def test_a_list_of_teams_is_refused(tmp_path):
+    with pytest.raises(InvalidRoster, match="no dice qué es el nombre"):
+        names_in(tmp_path, "Nombre 1;Nombre 2", "Ana Gil;Leo Ruiz")
