@@ -69,3 +69,8 @@ def test_a_student_with_the_surname_paterno_is_no_header(tmp_path, header):
 def test_a_list_of_teams_is_refused(tmp_path):
     with pytest.raises(InvalidRoster, match="no dice qué es el nombre"):
         names_in(tmp_path, "Nombre 1;Nombre 2", "Ana Gil;Leo Ruiz")
+
+
+def test_the_parents_columns_do_not_replace_those_of_the_student(tmp_path):
+    header = "Apellidos;Nombres;Apellidos y nombres;Apellidos y nombres"
+    assert names_in(tmp_path, header, "Gil;Ana;Gil Mas, Leo;Paz Oca, Eva") == ["Ana Gil"]
