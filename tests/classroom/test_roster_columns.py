@@ -74,3 +74,17 @@ def test_a_list_of_teams_is_refused(tmp_path):
 def test_the_parents_columns_do_not_replace_those_of_the_student(tmp_path):
     header = "Apellidos;Nombres;Apellidos y nombres;Apellidos y nombres"
     assert names_in(tmp_path, header, "Gil;Ana;Gil Mas, Leo;Paz Oca, Eva") == ["Ana Gil"]
+
+
+@pytest.mark.parametrize(
+    "lines",
+    [
+        ["Gil;Ana;A", "Ruiz;Leo;B"],
+        ["Apellidos;Nombre", "Gil;Ana;A", "Ruiz;Leo;B"],
+        ["Ana Gil 401 Lima", "Leo Ruiz 402 Lima"],
+    ],
+    ids=["no header", "too short a header", "no delimiter"],
+)
+def test_a_refusal_advises_a_plain_list(tmp_path, lines):
+    with pytest.raises(InvalidRoster, match="solo los nombres, uno en cada línea"):
+        names_in(tmp_path, *lines)
