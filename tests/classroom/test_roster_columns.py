@@ -88,3 +88,24 @@ def test_the_parents_columns_do_not_replace_those_of_the_student(tmp_path):
 def test_a_refusal_advises_a_plain_list(tmp_path, lines):
     with pytest.raises(InvalidRoster, match="solo los nombres, uno en cada línea"):
         names_in(tmp_path, *lines)
+
+
+@pytest.mark.parametrize(
+    "header", ["Nombre / Apellido(s)", "Nombre (nombre original)", "nombreCompleto"]
+)
+def test_a_column_of_roles_is_not_taken_for_the_names(tmp_path, header):
+    lines = f"{header};Roles", "Ana Gil;Estudiante", "Leo Ruiz;Estudiante"
+    assert names_in(tmp_path, *lines) == ["Ana Gil", "Leo Ruiz"]
+
+
+def test_a_name_that_is_a_header_is_refused(tmp_path):
+    with pytest.raises(InvalidRoster, match=r"«Estudiante», no es un nombre: .* uno en cada línea"):
+        names_in(tmp_path, "Ana Gil;Estudiante", "Leo Ruiz;Estudiante")
+
+
+def test_a_guest_called_alumno_stays_in_an_attendance_report(tmp_path):
+    assert names_in(tmp_path, "Nombre;Duración", "Ana Gil;50", "Alumno;45") == ["Ana Gil", "Alumno"]
+
+
+def test_students_who_have_a_letter_for_a_name_stay(tmp_path):
+    assert names_in(tmp_path, "Nombre", "Alumno A", "Alumno B") == ["Alumno A", "Alumno B"]
