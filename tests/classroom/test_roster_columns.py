@@ -5,6 +5,7 @@ import pytest
 from tools.classroom.roster import InvalidRoster, read_names
 
 SIBLINGS = ["Ana María López García", "Íñigo López García"]
+GITHUB = "identifier,github_username,github_id,name"
 
 
 def names_in(tmp_path, *lines):
@@ -109,3 +110,25 @@ def test_a_guest_called_alumno_stays_in_an_attendance_report(tmp_path):
 
 def test_students_who_have_a_letter_for_a_name_stay(tmp_path):
     assert names_in(tmp_path, "Nombre", "Alumno A", "Alumno B") == ["Alumno A", "Alumno B"]
+
+
+def test_githubs_identifier_is_read_if_it_is_a_name(tmp_path):
+    lines = GITHUB, '"Gil, Ana",anag,1,', "Leo Ruiz,lr,2,leito", "Eva Paz,,,"
+    assert names_in(tmp_path, *lines) == ["Ana Gil", "Leo Ruiz", "Eva Paz"]
+
+
+@pytest.mark.parametrize("code", ["A0401", "agil", "ana@eco.com", "DAM 07"])
+def test_githubs_profile_is_read_if_the_identifier_is_a_code(tmp_path, code):
+    assert names_in(tmp_path, GITHUB, f"{code},anag,1,Ana Gil") == ["Ana Gil"]
+
+
+def test_a_student_with_only_a_code_on_github_is_not_left_out(tmp_path):
+    with pytest.raises(InvalidRoster, match="línea 2 de la lista, «A0401», no parece un nombre"):
+        names_in(tmp_path, GITHUB, "A0401,anag,1,", "A0402,lr,2,Leo Ruiz")
+
+
+@pytest.mark.parametrize(
+    "header, cells", [("Nombre,Apellidos", "Ana,Gil Mas"), ("Nombre completo", "Ana Gil Mas")]
+)
+def test_name_columns_that_the_teacher_added_to_githubs_roster_are_read(tmp_path, header, cells):
+    assert names_in(tmp_path, f"{GITHUB},{header}", f"Ana G,anag,1,,{cells}") == ["Ana Gil Mas"]
