@@ -1,0 +1,80 @@
+"""Which hand-ins of a folder get a row from `kit.py grade`, and what their working copy is like."""
+
+import os
+import shutil
+import subprocess
+import sys
+import venv
+
+import pytest
+
+from tests.support.paths import ROOT
+from tests.support.student_programs import starter
+from tools.judge import batch
+
+needs_links = pytest.mark.not_on_windows("a symbolic link needs a privilege there")
+
+
+def create(folder, *names):
+    for name in names:
+        (folder / name).parent.mkdir(parents=True, exist_ok=True)
+        (folder / name).write_text("print()")
+
+
+def reasons(folder, challenges=None):
+    """Return why each hand-in is not run, by its path. The reason is empty if it is run."""
+    jobs = batch.find_jobs(folder, challenges)
+    return {job.file.relative_to(folder).as_posix(): job.skip_reason for job in jobs}
+
+
+def grade_with_permissions(folder):
+    """Run the command so that permissions apply, also for root."""
+    limit = ["setpriv", "--bounding-set=-dac_override,-dac_read_search"]
+    command = [*(limit if os.geteuid() == 0 else []), sys.executable, "kit.py", "grade", folder]
+    return subprocess.run(command, cwd=ROOT, capture_output=True, encoding="utf-8", timeout=60)
+
+
+@pytest.mark.not_on_windows("a folder has no mode there")
+@pytest.mark.parametrize("mode", [0o000, 0o644, 0o311], ids=oct)
+@pytest.mark.parametrize("closed", ["nora", "nora/retos"])
+def test_a_folder_that_cannot_be_read_gets_a_row_and_the_others_keep_theirs(tmp_path, closed, mode):
+    create(tmp_path, "nora/kit.py", "nora/retos/reto1.py")
+    shutil.copy(starter(1), tmp_path / "reto1_saul.py")  # It is unchanged, so no broker starts.
+    (tmp_path / closed).chmod(mode)
+    try:
+        done = grade_with_permissions(tmp_path)
+    finally:
+        (tmp_path / closed).chmod(0o755)
+    assert done.returncode == 0, done.stderr
+    assert f"1 de 2: {closed}\n  SIN CALIFICAR: {batch.CLOSED_FOLDER_REASON}" in done.stdout
+    assert "2 de 2: reto1_saul.py" in done.stdout
+
+
+@needs_links
+def test_a_link_to_a_folder_gets_a_row_even_if_it_is_broken(tmp_path):
+    create(tmp_path, "fuera/reto1.py", "entregas/reto1_ana.py")
+    hand_ins = tmp_path / "entregas"
+    (hand_ins / "nora").symlink_to(tmp_path / "fuera")
+    (hand_ins / "saul").symlink_to(tmp_path / "borrada")
+    (hand_ins / "reto1_leo.py").symlink_to(tmp_path / "fuera" / "reto1.py")
+    assert reasons(hand_ins) == {
+        "nora": batch.CLOSED_FOLDER_REASON,
+        "reto1_ana.py": "",
+        "reto1_leo.py": "",
+        "saul": batch.CLOSED_FOLDER_REASON,
+    }
+
+
+@pytest.mark.parametrize("beside", [[], ["nora/kit.py"]], ids=["alone", "in a kit"])
+@pytest.mark.parametrize("name", ["entorno", "."])
+def test_a_virtual_environment_gets_no_row_and_hides_no_program(tmp_path, name, beside):
+    venv.create(tmp_path / "nora" / name, symlinks=os.name != "nt")
+    create(tmp_path, "nora/reto1.py", "nora/src/reto2.py", *beside)
+    assert reasons(tmp_path) == {"nora/reto1.py": "", "nora/src/reto2.py": ""}
+
+
+@needs_links
+def test_a_link_to_a_virtual_environment_gets_no_row(tmp_path):
+    create(tmp_path, "entorno/pyvenv.cfg", "nora/reto1.py")
+    (tmp_path / "nora" / "entorno").symlink_to(tmp_path / "entorno")
+    assert reasons(tmp_path) == {"nora/reto1.py": ""}
