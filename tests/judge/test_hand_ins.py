@@ -78,3 +78,20 @@ def test_a_link_to_a_virtual_environment_gets_no_row(tmp_path):
     create(tmp_path, "entorno/pyvenv.cfg", "nora/reto1.py")
     (tmp_path / "nora" / "entorno").symlink_to(tmp_path / "entorno")
     assert reasons(tmp_path) == {"nora/reto1.py": ""}
+
+
+@pytest.mark.parametrize("challenges", [None, [1]])
+def test_a_students_program_in_a_copy_of_the_kit_gets_a_row_and_is_not_run(tmp_path, challenges):
+    create(tmp_path / "reto-1-nora", "kit.py", "solucion.py", "retos/mio.py", "retos/mio.js")
+    create(tmp_path / "reto-1-nora", "setup_queues.py", "common/mio.py", "notas.txt")
+    assert reasons(tmp_path, challenges) == {
+        "reto-1-nora/retos/mio.js": batch.NOT_PYTHON_REASON,
+        "reto-1-nora/retos/mio.py": batch.IN_KIT_REASON,
+        "reto-1-nora/solucion.py": batch.IN_KIT_REASON,
+    }
+
+
+@pytest.mark.slow
+def test_an_untouched_copy_of_the_kit_has_only_the_rows_of_the_seven_starters(tmp_path):
+    shutil.copytree(ROOT, tmp_path / "nora", ignore=shutil.ignore_patterns(".*", "__pycache__"))
+    assert [*reasons(tmp_path).values()] == [batch.UNCHANGED_REASON] * 7
