@@ -2,15 +2,17 @@
 
 import os
 import shutil
+import stat
 import subprocess
 import sys
 import venv
 
 import pytest
+from dotenv import dotenv_values
 
 from tests.support.paths import ROOT
 from tests.support.student_programs import starter
-from tools.judge import batch
+from tools.judge import batch, submission
 
 needs_links = pytest.mark.not_on_windows("a symbolic link needs a privilege there")
 
@@ -95,3 +97,17 @@ def test_a_students_program_in_a_copy_of_the_kit_gets_a_row_and_is_not_run(tmp_p
 def test_an_untouched_copy_of_the_kit_has_only_the_rows_of_the_seven_starters(tmp_path):
     shutil.copytree(ROOT, tmp_path / "nora", ignore=shutil.ignore_patterns(".*", "__pycache__"))
     assert [*reasons(tmp_path).values()] == [batch.UNCHANGED_REASON] * 7
+
+
+@pytest.mark.windows(reason="a read-only file has an attribute there, and no mode")
+def test_the_copy_of_a_read_only_env_file_gets_the_judges_address(tmp_path):
+    create(tmp_path, "nora/reto1.py")
+    original = tmp_path / "nora" / ".env"
+    original.write_text("RABBITMQ_URL=de-nora")
+    original.chmod(0o444)
+    variables = {"RABBITMQ_URL": "del-juez"}
+    _, copy = submission.prepare_working_copy("", tmp_path / "nora/reto1.py", tmp_path, variables)
+    assert (copy / ".env").stat().st_mode & stat.S_IWUSR  # Root could write to it in any case.
+    assert dotenv_values(copy / ".env") == variables
+    assert original.read_text() == "RABBITMQ_URL=de-nora"
+    assert not original.stat().st_mode & stat.S_IWUSR
