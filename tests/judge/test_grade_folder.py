@@ -241,6 +241,18 @@ def test_a_replaced_table_keeps_its_link_and_its_permissions(notes):
     assert [file.stat().st_mode & 0o777 for file in (target, backup)] == [0o600, 0o600]
 
 
+def test_a_moved_table_is_replaced_on_a_drive_that_refuses_chmod(notes, monkeypatch):
+    def refuse(*_, **__):
+        raise PermissionError(1, "Operation not permitted")
+
+    notes.write_bytes(OWN_TABLE.encode())
+    monkeypatch.setattr(os, "chmod", refuse)
+    for _ in range(2):
+        assert grade_all(notes.parent, notes) == cli.EXIT_OK
+    assert [file.read_bytes() for file in notes.parent.glob("notas.csv.*")] == [OWN_TABLE.encode()]
+    assert [*rows(notes)] == [starter(1).name]
+
+
 def test_a_table_that_a_spreadsheet_has_open_is_told_before_anything_is_graded(
     tmp_path, monkeypatch
 ):
