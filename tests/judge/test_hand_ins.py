@@ -95,7 +95,8 @@ def test_a_students_program_in_a_copy_of_the_kit_gets_a_row_and_is_not_run(tmp_p
 
 @pytest.mark.slow
 def test_an_untouched_copy_of_the_kit_has_only_the_rows_of_the_seven_starters(tmp_path):
-    shutil.copytree(ROOT, tmp_path / "nora", ignore=shutil.ignore_patterns(".*", "__pycache__"))
+    ignored = shutil.ignore_patterns(".*", "__pycache__", "build")
+    shutil.copytree(ROOT, tmp_path / "nora", ignore=ignored)
     assert [*reasons(tmp_path).values()] == [batch.UNCHANGED_REASON] * 7
 
 
