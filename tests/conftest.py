@@ -31,7 +31,7 @@ from terminal.urls import BrokerUrl
 from terminal.windows import as_typed_here
 from tests.support import repetitions, scheduling, selection, stages
 from tests.support.docker import new_project_name
-from tests.support.kit import own_vhost
+from tests.support.kit import Kit, own_vhost
 from tests.support.nodes import NEEDS_NATIVE_NODE, broker_named_in, perhaps_relayed
 from tests.support.paths import WINDOWS
 from tests.support.startup import sitecustomize
@@ -162,7 +162,7 @@ def pytest_runtest_makereport(item, call):
         report.longrepr = __file__, 1, report.longrepr[-1]
     fixtures = getattr(item, "funcargs", {})
     kit = fixtures.get("own_kit") or fixtures.get("kit")
-    if report.failed and kit and kit.node:
+    if report.failed and isinstance(kit, Kit) and kit.node:  # A parameter may have that name too.
         vhost, log = BrokerUrl(kit.url).vhost, kit.node.log().splitlines()
         if lines := [line for line in log if "[error]" in line and vhost in line][:MAX_LOG_LINES]:
             report.sections.append(("Errors in the broker's log", "\n".join(lines)))
