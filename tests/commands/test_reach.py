@@ -1,4 +1,4 @@
-"""Which tests `kit.py test --changed` chooses, in a small kit."""
+"""Which tests `kit.py test --changed` chooses, in a small kit and in the real one."""
 
 import shutil
 import subprocess
@@ -6,6 +6,7 @@ import subprocess
 import pytest
 
 from terminal.config import KitError
+from tests.support.paths import ROOT
 from tools.commands.reach import DependencyGraph, changed_files
 
 FILES = {
@@ -66,6 +67,19 @@ def test_a_change_that_all_share_or_that_cannot_be_traced_reaches_all_tests(root
     assert DependencyGraph(root).find_affected_tests(changed) == {
         name for name in FILES if "/test_" in name
     }
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "changed, reader",
+    [
+        ("docs/estudiantes/cambiar-el-kit.md", "tests/faults/test_follow_ups.py"),
+        ("tools/board/page/time.js", "tests/board/test_page.py"),
+    ],
+)
+def test_in_the_real_kit_a_change_to_a_page_does_not_reach_all_tests(changed, reader):
+    reached = DependencyGraph(ROOT).find_affected_tests(changed)
+    assert reader in reached and "tests/scripts/test_retries.py" not in reached
 
 
 @pytest.mark.skipif(not shutil.which("git"), reason="no git on this machine")
