@@ -50,6 +50,7 @@ def test_a_header_with_an_importers_ending_is_read(tmp_path, header):
     "lines",
     [
         ["Nombre;Mat;Len", "Ana Gil;bien;mal"],
+        ["Nombre;A. Mat;A. Len", "Ana Gil;7;8"],
         ["Nombre;Nombre2", "Ana Gil;Leo Ruiz"],
         ["Nombre;Apellidos;Nombre2", "Ana;Gil;Leo"],
         ["Alumno;Paterno;Primer nombre", "Ana Gil;Ruiz;Leo"],
@@ -75,6 +76,11 @@ def test_a_list_of_teams_is_refused(tmp_path):
 def test_the_parents_columns_do_not_replace_those_of_the_student(tmp_path):
     header = "Apellidos;Nombres;Apellidos y nombres;Apellidos y nombres"
     assert names_in(tmp_path, header, "Gil;Ana;Gil Mas, Leo;Paz Oca, Eva") == ["Ana Gil"]
+
+
+def test_a_column_that_names_the_student_is_not_taken_for_a_parents(tmp_path):
+    lines = "Nombre;Apellidos;Nombre completo;Alumno", "Ana;Gil;Ana Gil;", ";;Leo Ruiz;"
+    assert names_in(tmp_path, *lines) == ["Ana Gil", "Leo Ruiz"]
 
 
 @pytest.mark.parametrize(
