@@ -54,7 +54,7 @@ def test_a_folder_that_cannot_be_read_gets_a_row_and_the_others_keep_theirs(tmp_
 
 @needs_links
 def test_a_link_to_a_folder_gets_a_row_even_if_it_is_broken(tmp_path):
-    create(tmp_path, "fuera/reto1.py", "entregas/reto1_ana.py")
+    create(tmp_path, "fuera/reto1.py", "fuera/pyvenv.cfg", "entregas/reto1_ana.py")
     hand_ins = tmp_path / "entregas"
     (hand_ins / "nora").symlink_to(tmp_path / "fuera")
     (hand_ins / "saul").symlink_to(tmp_path / "borrada")
@@ -71,14 +71,16 @@ def test_a_link_to_a_folder_gets_a_row_even_if_it_is_broken(tmp_path):
 @pytest.mark.parametrize("name", ["entorno", "."])
 def test_a_virtual_environment_gets_no_row_and_hides_no_program(tmp_path, name, beside):
     venv.create(tmp_path / "nora" / name, symlinks=os.name != "nt")
-    create(tmp_path, "nora/reto1.py", "nora/src/reto2.py", *beside)
-    assert reasons(tmp_path) == {"nora/reto1.py": "", "nora/src/reto2.py": ""}
+    programs = "nora/reto1.py", "nora/src/reto2.py", "nora/Scripts/reto3.py"
+    create(tmp_path, *programs, *beside)
+    assert reasons(tmp_path) == dict.fromkeys(programs, "")
 
 
 @needs_links
 def test_a_link_to_a_virtual_environment_gets_no_row(tmp_path):
     create(tmp_path, "entorno/pyvenv.cfg", "nora/reto1.py")
     (tmp_path / "nora" / "entorno").symlink_to(tmp_path / "entorno")
+    (tmp_path / "nora" / "venv").symlink_to(tmp_path / "borrado")
     assert reasons(tmp_path) == {"nora/reto1.py": ""}
 
 
