@@ -78,8 +78,9 @@ def test_the_parents_columns_do_not_replace_those_of_the_student(tmp_path):
     assert names_in(tmp_path, header, "Gil;Ana;Gil Mas, Leo;Paz Oca, Eva") == ["Ana Gil"]
 
 
-def test_a_column_that_names_the_student_is_not_taken_for_a_parents(tmp_path):
-    lines = "Nombre;Apellidos;Nombre completo;Alumno", "Ana;Gil;Ana Gil;", ";;Leo Ruiz;"
+@pytest.mark.parametrize("header", ["Alumno", "Apellidos y nombres del estudiante"])
+def test_a_column_that_names_the_student_is_not_taken_for_a_parents(tmp_path, header):
+    lines = f"Nombre;Apellidos;Nombre completo;{header}", "Ana;Gil;Ana Gil;", ";;Leo Ruiz;"
     assert names_in(tmp_path, *lines) == ["Ana Gil", "Leo Ruiz"]
 
 
