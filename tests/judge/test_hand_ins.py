@@ -54,11 +54,11 @@ def test_a_folder_that_cannot_be_read_gets_a_row_and_the_others_keep_theirs(tmp_
 
 @needs_links
 def test_a_link_to_a_folder_gets_a_row_even_if_it_is_broken(tmp_path):
-    create(tmp_path, "fuera/reto1.py", "fuera/pyvenv.cfg", "entregas/reto1_ana.py")
+    create(tmp_path, "fuera/src/reto1.py", "fuera/pyvenv.cfg", "entregas/reto1_ana.py")
     hand_ins = tmp_path / "entregas"
     (hand_ins / "nora").symlink_to(tmp_path / "fuera")
     (hand_ins / "saul").symlink_to(tmp_path / "borrada")
-    (hand_ins / "reto1_leo.py").symlink_to(tmp_path / "fuera" / "reto1.py")
+    (hand_ins / "reto1_leo.py").symlink_to(tmp_path / "fuera/src/reto1.py")
     assert reasons(hand_ins) == {
         "nora": batch.CLOSED_FOLDER_REASON,
         "reto1_ana.py": "",
@@ -71,8 +71,8 @@ def test_a_link_to_a_folder_gets_a_row_even_if_it_is_broken(tmp_path):
 @pytest.mark.parametrize("name", ["entorno", "."])
 def test_a_virtual_environment_gets_no_row_and_hides_no_program(tmp_path, name, beside):
     venv.create(tmp_path / "nora" / name, symlinks=os.name != "nt")
-    programs = "nora/reto1.py", "nora/src/reto2.py", "nora/Scripts/reto3.py"
-    create(tmp_path, *programs, *beside)
+    programs = "nora/reto1.py", "nora/src/reto2.py", "nora/Scripts/retos/nora_reto3.py"
+    create(tmp_path, *programs, *beside, f"nora/{name}/bin/activate_this.py")
     assert reasons(tmp_path) == dict.fromkeys(programs, "")
 
 
