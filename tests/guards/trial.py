@@ -13,7 +13,7 @@ from pathlib import Path
 from xml.etree import ElementTree
 
 from tests.guards.guard import Guard
-from tests.support.paths import ROOT
+from tests.support.paths import ROOT, write_module
 from tools.brokers.node import Node
 from tools.commands.test import SHARED_NODE
 from tools.system import processes
@@ -81,11 +81,11 @@ class Trials:
     def _broken(self, guard: Guard) -> Iterator[None]:
         path = self._root / guard.file
         source = path.read_text(encoding="utf-8")
-        _write_module(path, guard.break_source(source))
+        write_module(path, guard.break_source(source))
         try:
             yield
         finally:
-            _write_module(path, source)
+            write_module(path, source)
 
     def _run_test(self, test: str) -> Verdict:
         """Return CAUGHT if a case of the test fails, and SURVIVED if all its cases pass."""
@@ -137,13 +137,6 @@ def _copy_kit(target: Path) -> None:
         if (ROOT / name).is_file():
             (target / name).parent.mkdir(parents=True, exist_ok=True)
             shutil.copy2(ROOT / name, target / name)
-
-
-def _write_module(path: Path, source: str) -> None:
-    path.write_text(source, encoding="utf-8")
-    # Python would reuse the bytecode of a file that has the same size and the same second.
-    for bytecode in path.parent.glob(f"__pycache__/{path.stem}.*.pyc"):
-        bytecode.unlink()
 
 
 def _verdict_of(report: ElementTree.Element, exit_code: int) -> Verdict:
