@@ -2,6 +2,7 @@
 
 from pathlib import Path
 
+from tests.support.paths import write_module
 from tests.support.releases import unpack_today
 
 LOYALTY = "loyalty_consumer_simple.py"
@@ -18,7 +19,7 @@ class EditedKit:
         for old, new in zip(old_and_new[::2], old_and_new[1::2]):
             assert old in text, old
             text = text.replace(old, new, 1)
-        (self.folder / (save_as or file)).write_text(text, encoding="utf-8")
+        write_module(self.folder / (save_as or file), text)
 
     def line_with(self, file: str, words: str) -> int:
         text = (self.folder / file).read_text(encoding="utf-8")
