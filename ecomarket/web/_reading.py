@@ -6,7 +6,7 @@ from io import BufferedIOBase
 from urllib.parse import parse_qsl, unquote
 
 from ecomarket.formats.fields import shown
-from ecomarket.web._bad_json import parse_json, parse_json_object
+from ecomarket.web._json_body import parse_json, parse_json_object
 from ecomarket.web._messages import Refusal, Request
 
 MAX_BODY_BYTES = 64_000
@@ -19,7 +19,7 @@ _LINE_ENDS = b"\r\n", b"\n"
 _TOO_LARGE = f"El cuerpo tiene más de {MAX_BODY_BYTES // 1000} kB: envía solo nombre y email."
 _INCOMPLETE = "El cuerpo no llegó entero: revisa su Content-Length y envíalo otra vez."
 _BAD_CHUNKS = "Los trozos (chunks) del cuerpo están mal formados o cortados: envíalo otra vez."
-_NO_HOST = "Una petición de HTTP/1.1 lleva una cabecera Host, y solo una."
+_NO_HOST = "Una petición de HTTP/1.1 lleva una cabecera Host, y solo una: corrígela."
 _EMPTY_KEY = "Idempotency-Key está vacía, así que no evita un segundo usuario: dale un valor."
 
 
@@ -58,7 +58,7 @@ def read_request(http: BaseHTTPRequestHandler) -> Request:
     """Check the headers, read the body, and return the request's fields. Raises Refusal."""
     request = Request()
     if http.request_version == "HTTP/1.1" and len(http.headers.get_all("Host", [])) != 1:
-        request.warnings.append(_NO_HOST)  # 3.2 refuses it, but released clients may do this
+        raise Refusal(400, _NO_HOST)  # 3.2
     if http.command == "POST":
         _check_content_type(http)
         request.update(parse_json_object(_read_body(http)))
