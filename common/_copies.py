@@ -9,8 +9,9 @@ Other events are delivered and handled until that count is reached.
 import logging
 import time
 
+from ._message import ACK, NACK, RETURN, TIMEOUT, Message
 from .delivery import Delivery
-from .publishing import ACK, NACK, RETURN, TIMEOUT, ConfirmedChannel, Message
+from .publishing import ConfirmedChannel
 
 SLOW_CONFIRM_S = 2  # a copy that has no confirm after this time is overdue, and that is logged
 log = logging.getLogger(__name__)

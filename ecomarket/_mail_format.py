@@ -1,6 +1,5 @@
 """Write an e-mail as an RFC 5322 message, and read one for the screen."""
 
-import base64
 import binascii
 import email
 import email.policy
@@ -8,10 +7,11 @@ import hashlib
 import re
 from collections.abc import Callable
 from datetime import datetime, timedelta
+from email.header import Header
 from email.utils import format_datetime
 
 from terminal import console
-from common.retry import PermanentError, cut
+from common.errors import PermanentError
 from ecomarket import _mail_origin
 from ecomarket.events import Event
 from ecomarket.formats.fields import USER_CREATED, UUID, shown
@@ -43,25 +43,24 @@ def message_for(event: Event, compose: Compose, sender: str) -> bytes:
             case _:
                 raise TypeError("la función del correo debe devolver dos textos: asunto, texto")
         if not _PLAIN_SUBJECT.fullmatch(subject):
-            subject = encoded_words(subject)
+            subject = _encoded_words(subject, "Subject")
         # Each function writes another e-mail. A lambda that is made again has the same code.
         writers = [getattr(each, "__code__", None) for each, _ in [*messages, (compose, sender)]]
         number = writers.index(writers[-1])
-        messages[compose, sender] = build_mime_message(event, sender, subject, text, number)
+        messages[compose, sender] = _mime_message(event, sender, subject, text, number)
     return messages[compose, sender]
 
 
-def build_mime_message(
-    event: Event, sender: str, encoded_subject: str, text: str, number: int = 0
-) -> bytes:
+def _mime_message(event: Event, sender: str, encoded_subject: str, text: str, number: int) -> bytes:
     """Return a complete message. In one consumer, the same arguments always give the same bytes.
 
     `number` tells apart the e-mails that this consumer writes for the event."""
     date = format_datetime(_EPOCH + timedelta(seconds=clock_seconds(event.time)))
     zone = "-0000" if event.time[-1] in "zZ" else event.time[-6:].replace(":", "")
+    name = _encoded_words(_replace_line_breaks(event.nombre), "To")
     head = (
         f"From: Ecomarket <{sender}>\n"
-        f"To: {encoded_words(_replace_line_breaks(event.nombre))}\n <{event.email}>\n"
+        f"To: {name}\n <{event.email}>\n"
         f"Subject: {encoded_subject}\nDate: {date[:-5]}{zone}\n"
         f"Message-ID: <{_message_id(event, number)}@ecomarket.example>\nMIME-Version: 1.0\n"
         'Content-Type: text/plain; charset="utf-8"\n'
@@ -78,7 +77,7 @@ def _replace_line_breaks(text: str) -> str:
 
 def _message_id(event: Event, number: int) -> str:
     """Return an id that is the same at each retry. The text is no part of it, as it may change."""
-    parts = [id_of(event)]
+    parts = [_id_of(event)]
     if consumer := _mail_origin.CONSUMER.get():
         parts.append(hashlib.sha256(consumer.encode(errors="replace")).hexdigest()[:8])
     if number:
@@ -86,7 +85,7 @@ def _message_id(event: Event, number: int) -> str:
     return ".".join(parts)
 
 
-def id_of(event: Event) -> str:
+def _id_of(event: Event) -> str:
     """Return the first part of the Message-ID: the event's key if it is a UUID, or else its hash.
 
     Another publisher's id may hold characters that are not valid in a header."""
@@ -95,17 +94,12 @@ def id_of(event: Event) -> str:
     return hashlib.sha256(event.key.encode("utf-8", "surrogatepass")).hexdigest()
 
 
-def encoded_words(text: str) -> str:
-    """Encode a text as RFC 2047 words, in lines of at most 76 characters.
+def _encoded_words(text: str, header: str) -> str:
+    """Encode the whole text of a header as RFC 2047 words, in lines of at most 76 characters.
 
     No part of an encoded name can be read as an address. EmailMessage is not used, because it takes
     a name apart when it folds a line (github.com/python/cpython/issues/121284)."""
-    words = []
-    while text:
-        word = cut(text, 39)
-        words.append(f"=?utf-8?b?{base64.b64encode(word.encode()).decode()}?=")
-        text = text[len(word) :]
-    return "\n ".join(words)
+    return Header(text.encode(errors="replace"), "utf-8", 76, header).encode()
 
 
 def as_text(message: bytes) -> list[str]:

@@ -16,9 +16,9 @@ from common import OutboxSender, exchange, retry
 from common._locations import format_frame_location
 from common._sqlite_errors import reproduce_file_error
 from common.dead_letters import DeadLetter
-from common.delivery import State
-from common.errors import FatalError, PermanentError
-from common.subscribing import Delivery, Subscriber
+from common.delivery import Delivery, State
+from common.errors import FatalError, PermanentError, Stopped
+from common.subscribing import Subscriber
 from ecomarket import (
     _copied_scripts,
     _follow_ups,
@@ -37,7 +37,7 @@ from terminal.cli import state_dir
 from terminal.config import Settings, endpoints
 from terminal.listening import listen
 from terminal.ownership import undoing_on_conflict
-from terminal.stopping import Stopped, stop_on_signals
+from terminal.stopping import stop_on_signals
 from terminal.urls import LOCAL_HOSTS
 
 SUMMARY_S = 1  # the summary is printed at most this often

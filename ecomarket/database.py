@@ -13,12 +13,11 @@ from pathlib import Path
 
 from terminal import console
 from common._sqlite_errors import is_lock_error, reproduce_file_error
-from common.retry import PermanentError
+from common.errors import PermanentError, Stopped
 from common.sqlite_ledger import LOCK_POLL_S, SharedFile
 from ecomarket import _row_counts, _tables
 from ecomarket._wal import WalDatabaseFile
 from terminal.config import KitError
-from terminal.stopping import Stopped
 
 NO_DATA_LOST = "Lo que ya estaba en el broker o en STATE_DIR no se pierde."
 _LOCK_TIMEOUT_S = 2  # how long a request waits while another program writes

@@ -23,7 +23,7 @@ from pathlib import Path
 
 from common.sqlite_ledger import SQLiteLedger
 from ecomarket.database import StateFile
-from ecomarket.events import SOURCE, Event
+from ecomarket.events import Event
 from ecomarket.formats.fields import UUID, as_uuid
 
 KEEP_DAYS = 90  # A copy of an event that arrives later than this is processed again.
@@ -74,9 +74,6 @@ class Ledger(StateFile, SQLiteLedger):
         key = _row_key(event, self.scope)
         row = self.execute("SELECT 1 FROM done WHERE event_id = ?", key).fetchone()
         return row is not None or self._done_by_earlier_version(event)
-
-    def is_done(self, event_id: str, source: str = SOURCE) -> bool:
-        return self.knows(Event(event_id, "", "", source=source))
 
     def _done_by_earlier_version(self, event: Event) -> bool:
         if self.scope and self._fraction_of(_row_key(event, scope="")) == 0.25:

@@ -28,7 +28,7 @@ def add_from_files(ledger: Ledger, state_dir: Path) -> None:
 
     The newest e-mail stays in the last row, because --report shows that row."""
     if not ledger.execute("SELECT 1 FROM sqlite_master WHERE name = 'outbox'").fetchone():
-        return  # The consumer is of that earlier version, and still writes files.
+        return  # A student's edit has given the table another name.
     emails = sorted(_read_emails_to_import(state_dir / "outbox", ledger))
     if not emails:
         return

@@ -18,8 +18,7 @@ from ecomarket import EXCHANGE, routing_key
 from ecomarket.database import StateFile, state_errors
 from ecomarket.events import Event, id_of, properties, stored
 
-# The envelope is all of a message but its body. It has a table of its own, so that the versions
-# which store only the body can share the file. Their rows have no envelope.
+# The envelope is all of a message but its body. A row that was stored before format 9 has none.
 TABLE = """CREATE TABLE IF NOT EXISTS unconfirmed
     (event_id TEXT UNIQUE NOT NULL, body BLOB NOT NULL);
 CREATE TABLE IF NOT EXISTS envelopes

@@ -11,7 +11,8 @@ from collections.abc import Iterator
 from itertools import cycle
 
 from terminal import console
-from common.retry import PermanentError, attempt_of, replays_of
+from common.errors import PermanentError
+from common.retry import attempt_of, replays_of
 
 HEADER = "x-simulate"
 NAMES = "Ana", "Eva", "Leo", "Luz", "Noa", "Pol", "Sol", "Teo"

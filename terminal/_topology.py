@@ -2,25 +2,22 @@
 
 import re
 from importlib import import_module
-from importlib.util import find_spec
 
 from common import settings
 from common.errors import ConfigError
 from terminal._values import ADVICE, parse_delays
 from terminal.url_parts import NAME_BYTES
 
-# The topology is written in Python, as Django's settings are. This package needs nothing else of
-# the application, and without one there are no consumers.
-_APPLICATION = "ecomarket"
-TOPOLOGY_FILE = f"{_APPLICATION}/__init__.py"
-_TOPOLOGY = vars(import_module(_APPLICATION)) if find_spec(_APPLICATION) else {}
-CONSUMERS: dict[str, str] = _TOPOLOGY.get("CONSUMERS", {})
+# The topology is a settings file that is written in Python, as Django's is. This package needs
+# nothing else of the shop.
+TOPOLOGY_FILE = "ecomarket/__init__.py"
+_TOPOLOGY = import_module("ecomarket")
+CONSUMERS: dict[str, str] = _TOPOLOGY.CONSUMERS
+EXCHANGE: str = _TOPOLOGY.EXCHANGE
+# The type may be a member of pika's ExchangeType.
+EXCHANGE_TYPE: str = getattr(_TOPOLOGY.EXCHANGE_TYPE, "value", _TOPOLOGY.EXCHANGE_TYPE)
 # The default settings have the exchange that the lessons and the challenges name.
 _COURSE_SETTINGS = settings.Settings()
-EXCHANGE: str = _TOPOLOGY.get("EXCHANGE", _COURSE_SETTINGS.exchange)
-_RAW_EXCHANGE_TYPE = _TOPOLOGY.get("EXCHANGE_TYPE", _COURSE_SETTINGS.exchange_type)
-# The type may be a member of pika's ExchangeType.
-EXCHANGE_TYPE: str = getattr(_RAW_EXCHANGE_TYPE, "value", _RAW_EXCHANGE_TYPE)
 _EXCHANGE_TYPES = re.compile("fanout|direct|topic|headers|x-.+")  # A plugin's type begins with x-.
 
 

@@ -14,7 +14,6 @@ from contextlib import ExitStack
 from typing import Any
 
 from terminal import console
-from common.errors import Stopped as Stopped
 
 EXIT_OK = 0
 EXIT_INTERRUPTED = 130

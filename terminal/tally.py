@@ -8,8 +8,8 @@ from itertools import takewhile
 from typing import Any
 
 from terminal import console
+from common import ACK, NACK, RETURN, TIMEOUT
 from common.errors import BrokerRefuses, BrokerUnavailable, MessageRefused
-from common.publishing import ACK, NACK, RETURN, TIMEOUT
 from terminal._numbers import format_number
 from terminal.class_vhost import in_class
 from terminal.cli import EXIT_BAD_DATA, EXIT_NO_BROKER, EXIT_OK, EXIT_PARTLY, SETTINGS, paced
@@ -226,7 +226,7 @@ class Tally:
         if causes and self.outbox and "rebuild" in self.options:
             console.print_error(_REBUILD_ADVICE)
         if self.counts["returned"] and not causes:
-            shared = "settings" in self.options and in_class(self.options.settings)
+            shared = in_class(self.options.settings)
             console.print_error(
                 "Algún evento no llegó a ninguna cola: "
                 + (

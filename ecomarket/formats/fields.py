@@ -5,7 +5,7 @@ import re
 import uuid
 from collections.abc import Mapping
 
-from common.retry import PermanentError
+from common.errors import PermanentError
 from terminal.console import clean
 
 USER_CREATED = "UsuarioCreado"

@@ -16,7 +16,8 @@ from tests.support.smoke import beside_a_team, definitions
 from tests.support.users import NO_API, ordinary_user
 from tests.support.waiting import wait_until
 from tools.brokers import demo_queues
-from tools.brokers.vhosts import IsolationError, isolated_url
+from tools.brokers.demo_queues import IsolationError
+from tools.brokers.vhosts import isolated_url
 
 pytestmark = pytest.mark.slow
 DELAYS = "1,2"

@@ -28,10 +28,11 @@ from tools.board.classroom import _display_names_by_user
 from tools.brokers import node
 from tools.brokers.accounts import update_course_accounts
 from tools.brokers.base import NoBroker
+from tools.brokers.demo_queues import IsolationError
 from tools.brokers.local import LocalBroker
 from tools.brokers.node import MAX_CLASS_MESSAGE_BYTES
 from tools.brokers.probes import known_faults
-from tools.brokers.vhosts import IsolationError, isolated_url
+from tools.brokers.vhosts import isolated_url
 from tools.classroom import access, accounts, network, passwords, roster, status, store
 from tools.classroom.definitions import MAX_CONNECTIONS, MAX_QUEUES
 from tools.system import dotenv_file

@@ -8,8 +8,7 @@ from collections import Counter
 import pika
 import pytest
 
-from common import ConfirmedChannel, Settings
-from common.publishing import ACK, NACK, RETURN
+from common import ACK, NACK, RETURN, ConfirmedChannel, Settings
 
 FIRST_SEED = int(os.environ.get("KIT_SEED") or 0)
 SEEDS = int(os.environ.get("KIT_PROGRAMS") or 8)

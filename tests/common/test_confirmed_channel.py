@@ -12,9 +12,10 @@ from urllib.parse import urlsplit
 import pika
 import pytest
 
+from common._message import ACK, NACK, RETURN, TIMEOUT, Message
 from common.connection import connect
 from common.errors import BrokerRefuses, BrokerUnavailable, MessageRefused, NotConfirmed
-from common.publishing import ACK, NACK, RETURN, TIMEOUT, ConfirmedChannel, Message
+from common.publishing import ConfirmedChannel
 from common.settings import Settings
 from tests.support.fault_proxy import Proxy
 from tests.support.orders import ids_in, start, through

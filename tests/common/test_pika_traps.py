@@ -10,8 +10,9 @@ from contextlib import contextmanager
 import pika
 import pytest
 
+from common import ACK
 from common.exchange import DEAD_LETTER_QUEUE, EXCHANGE
-from common.publishing import ACK, ConfirmedChannel
+from common.publishing import ConfirmedChannel
 from ecomarket import CONSUMERS, events
 from tests.support.fault_proxy import Proxy
 from tests.support.paths import ROOT

@@ -16,9 +16,10 @@ import pytest
 from pika.exceptions import StreamLostError
 
 from terminal import config
-from common import _confirms, connection, publishing
+from common import ACK, NACK, RETURN, TIMEOUT, _confirms, connection, publishing
+from common._message import Message
 from common.errors import NotConfirmed
-from common.publishing import ACK, NACK, RETURN, TIMEOUT, ConfirmedChannel
+from common.publishing import ConfirmedChannel
 from ecomarket.outbox import Outbox
 from terminal.listening import listen
 from tests.support.waiting import wait_until
@@ -160,7 +161,7 @@ def answers(channel, most_unanswered: int) -> list[tuple[str, str]]:
     return [(message.id, answer) for message, answer in channel.answers(most_unanswered)]
 
 
-def nacked(broker, channel, tag: int) -> publishing.Message:
+def nacked(broker, channel, tag: int) -> Message:
     """Refuse the only message under way, the one that is called 1."""
     broker.answer(Nack, tag)
     [(message, answer)] = channel.answers(0)

@@ -6,7 +6,7 @@ import pika
 import pytest
 
 from common import retry
-from common.retry import PermanentError
+from common.errors import PermanentError
 from ecomarket.events import MalformedEvent
 from tests.support.kit import failed_headers
 

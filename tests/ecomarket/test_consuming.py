@@ -122,7 +122,7 @@ def test_an_ack_for_a_lost_connection_is_not_sent_on_the_next_one(kit, shared_no
         consumer.basic_ack(begun, consumer.once(begun, done))
         again = next(loop)  # finishes the batch of the first
         assert (again.tag, again.event_id) == (begun.tag, begun.event_id)
-        assert consumer.ledger.is_done(begun.event_id)
+        assert consumer.ledger.knows(events.decode(begun.body))
         assert capsys.readouterr().out.count("Sin conexión") == 1
     kit.wait_for_depth(QUEUE, EVENTS)
 
@@ -315,5 +315,5 @@ def test_a_retry_after_once_is_not_counted_as_a_crash_of_a_redelivered_event(kit
         consumer.once(begun, done)
         consumer.retry(begun, OSError("the mail server is down"))
         consumer.finish()
-        assert not consumer.ledger.is_done(begun.event_id)
+        assert not consumer.ledger.knows(events.decode(begun.body))
         assert consumer.ledger.db.execute("SELECT * FROM started").fetchall() == []

@@ -233,9 +233,9 @@ def test_a_dict_in_place_of_the_format_is_the_data_of_the_event():
 def test_other_data_in_place_of_the_format_is_not_dropped_in_silence():
     with pytest.raises(TypeError, match="con su nombre"):
         events.new_event("PagoAceptado", ["7"])
-    with pytest.warns(UserWarning, match="no va en el evento") as caught:
-        events.new_event("PagoAceptado", "pedido-7")
-    assert caught[0].filename == __file__
+    for no_format in "pedido-7", "Flat":
+        with pytest.raises(ValueError, match="usa cloudevents, flat, course"):
+            events.new_event("PagoAceptado", no_format)
 
 
 @pytest.mark.parametrize("event_format", ["cloudevents", "flat"])

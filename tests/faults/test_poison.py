@@ -12,8 +12,9 @@ from pathlib import Path
 
 import pytest
 
+from common import ACK
 from common.exchange import DEAD_LETTER_QUEUE, EXCHANGE, retry_queue
-from common.publishing import ACK, ConfirmedChannel
+from common.publishing import ConfirmedChannel
 from ecomarket import CONSUMERS, events
 from ecomarket.simulation import CRASH_CODE
 from tests.faults import account, fuzz

@@ -4,13 +4,11 @@ import pytest
 
 from tests.guards.guard import areas, guards_of
 from tests.guards.trial import CAUGHT, trials_on
-from tests.support.paths import ROOT
 
 # With any_broker, this one long file would keep the stage `oldest` running after all its others.
 pytestmark = pytest.mark.slow
 
 
-@pytest.mark.skipif(not (ROOT / ".git").exists(), reason="git lists the files to copy")
 @pytest.mark.parametrize("area", areas())
 def test_each_guard_is_caught_by_its_test(shared_node, tmp_path, area):
     trials = trials_on(shared_node, tmp_path)

@@ -13,7 +13,7 @@ from pathlib import Path
 from xml.etree import ElementTree
 
 from tests.guards.guard import Guard
-from tests.support.paths import ROOT, write_module
+from tests.support.paths import NOT_SOURCE, ROOT, write_module
 from tools.brokers.node import Node
 from tools.commands.test import SHARED_NODE
 from tools.system import processes
@@ -131,12 +131,7 @@ def trials_on(node: Node, folder: Path) -> Trials:
 
 
 def _copy_kit(target: Path) -> None:
-    """Copy the files that git does not ignore, with their uncommitted changes."""
-    command = ["git", "ls-files", "-z", "--cached", "--others", "--exclude-standard"]
-    for name in subprocess.check_output(command, cwd=ROOT, encoding="utf-8").split("\0"):
-        if (ROOT / name).is_file():
-            (target / name).parent.mkdir(parents=True, exist_ok=True)
-            shutil.copy2(ROOT / name, target / name)
+    shutil.copytree(ROOT, target, ignore=shutil.ignore_patterns(*NOT_SOURCE), dirs_exist_ok=True)
 
 
 def _verdict_of(report: ElementTree.Element, exit_code: int) -> Verdict:

@@ -6,7 +6,7 @@ import shlex
 import pika
 import pytest
 
-from common.retry import PermanentError
+from common.errors import PermanentError
 from ecomarket import CONSUMERS
 from tests.support.dead_letters import DLQ, dead_letter, objects
 from tests.support.refusals import DEAD, EMAIL, PUBLISHER, SETUP, SIMULATOR, USER

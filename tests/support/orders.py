@@ -7,7 +7,8 @@ from dataclasses import replace
 
 import pika
 
-from common.publishing import ACK, ConfirmedChannel
+from common import ACK
+from common.publishing import ConfirmedChannel
 from terminal.urls import BrokerUrl
 from tests.support.running import Running
 

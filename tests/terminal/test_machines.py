@@ -60,15 +60,20 @@ def test_a_file_with_the_name_of_a_module_that_the_kit_does_not_need_is_the_stud
     assert run("program.py").stdout == "mine\n"
 
 
-def test_an_older_pika_in_pythonpath_is_named(run, tmp_path):
+@pytest.mark.parametrize(
+    "folder, advice",
+    [("lib", "quita su carpeta de PYTHONPATH"), (".", "actualízalo con python -m pip install")],
+    ids=["in PYTHONPATH", "elsewhere"],
+)
+def test_an_older_pika_is_named_with_advice_that_fits_its_place(run, tmp_path, folder, advice):
     old = shutil.copytree(Path(pika.__file__).parent, tmp_path / "lib" / "pika") / "__init__.py"
     old.write_text(old.read_text() + "\n__version__ = '1.3.2'\ndel Connection\n")
-    assert_refused(
-        run(EMAIL, PYTHONPATH=str(tmp_path / "lib")),
-        78,
-        f"{old} es el 1.3.2",
-        "quita su carpeta de PYTHONPATH",
+    program = tmp_path / "program.py"
+    program.write_text(
+        f"import sys; sys.path.insert(0, {str(tmp_path / 'lib')!r})\nimport {EMAIL[:-3]}"
     )
+    result = run(program.name, PYTHONPATH=str(tmp_path / folder))
+    assert_refused(result, 78, f"{old} es el 1.3.2", advice)
 
 
 @pytest.mark.windows(reason="ssl is a DLL there")

@@ -29,7 +29,7 @@ from tools.system.wait import wait_until
 LOCK_QUEUE = f"{DEAD_LETTER_QUEUE}.demo-runs"
 MARKER_EXCHANGE = f"{DEAD_LETTER_QUEUE}.made-by-demo"
 EMAIL = "ana@eco.example"  # of the demo's only event that simulates no failure
-_DEMO_EMAILS = EMAIL.encode(), b"ana@eco.com"  # A demo of 8.0 or earlier may have left the second.
+_DEMO_EMAILS = EMAIL.encode(), b"ana@eco.com"  # A stored demo event may have either.
 EXIT_TIMEOUT_S = 10  # for the scripts of a killed demo to notice it and exit
 
 

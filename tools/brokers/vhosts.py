@@ -25,7 +25,7 @@ from terminal.config import EXCHANGE, ConfigError, KitError, Settings, masked
 from terminal.management import ALL_PERMISSIONS, ManagementClient, segment
 from terminal.urls import BrokerUrl
 from tools.brokers import demo_queues
-from tools.brokers.demo_queues import IsolationError as IsolationError
+from tools.brokers.demo_queues import IsolationError
 from tools.brokers.node import HTTP_TIMEOUT_S
 
 NAME = re.compile("kit-demo-[0-9a-f]{8}")

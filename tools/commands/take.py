@@ -18,7 +18,7 @@ from terminal import cli, console
 from terminal.config import ROOT, ConfigError, KitError
 
 # That of pyproject.toml, which an installed kit does not have. A test compares the two.
-VERSION = "11.3"
+VERSION = "12.0"
 SERVICE_TEMPLATE_FOLDER = ROOT / "tools" / "templates" / "service"
 # The kit's pages are not copied, so the comments lose what cites them.
 DOCS_CITATION = re.compile(r"(\s+#)?\s+\(docs/[^)]*\)|\n+The kit's page docs/.*")

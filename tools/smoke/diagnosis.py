@@ -7,9 +7,9 @@ from contextlib import contextmanager
 from typing import Any
 
 from terminal import problems
+from common import RETURN
 from common.connection import refusal
 from common.errors import BrokerRefuses, MessageRefused, NotConfirmed, root_cause
-from common.publishing import RETURN
 from queue_admin.findings import FAILED, NOT_CHECKED, Finding
 from terminal.greeting import Greeting
 from tools.brokers.readiness import diagnose_alarm
