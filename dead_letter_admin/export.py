@@ -32,7 +32,7 @@ from ecomarket.formats import cloudevents, flat
 from ecomarket.formats.fields import as_uuid, shown
 from ecomarket.formats.times import as_text
 from terminal.config import ConfigError, KitError
-from terminal.text_files import is_readable, read_text
+from terminal.text_files import UnreadableText, is_readable, read_text
 
 CONTEXT_CHARACTERS = 30  # shown before a syntax error
 _BOTH_EDITED = "body y body_json se han editado, y dicen cosas distintas; quita uno"
@@ -269,8 +269,10 @@ def read(file: Path) -> Bodies:
     """Return the bodies of an exported file. After an EditError, nothing may be replayed."""
     try:
         text = read_text(file)
-    except (OSError, UnicodeError) as error:
-        why = console.reason(error) if isinstance(error, OSError) else "está cortado"
+    except UnreadableText as error:
+        raise EditError(error.sentence()) from None
+    except OSError as error:
+        why = console.reason(error)
         raise EditError(f"No se puede leer {file} ({why}): da el archivo de --export.") from None
     bodies = Bodies()
     line = 1

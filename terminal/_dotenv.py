@@ -10,14 +10,10 @@ from pathlib import Path
 from common.errors import ConfigError
 from terminal._sources import warn
 from terminal._values import NAMES
-from terminal.text_files import is_readable, read_text
+from terminal.text_files import UnreadableText, is_readable, read_text
 
 COMPOSE_NAMES = {"RABBITMQ_USER", "RABBITMQ_PASSWORD"}  # docker-compose.yml reads them too.
-# Between double quotes python-dotenv reads "C:\\temp" with a tab in it. No setting has a control
-# character, so a backslash and a letter were meant.
-_ESCAPES = str.maketrans(
-    {"\a": r"\a", "\b": r"\b", "\f": r"\f", "\n": r"\n", "\r": r"\r", "\t": r"\t", "\v": r"\v"}
-)
+_SINGLE_QUOTED = re.compile(r"'((?:\\.|[^'\\])*)'", re.DOTALL)
 
 
 def read(folder: Path) -> dict[str, str]:
@@ -38,17 +34,17 @@ def read(folder: Path) -> dict[str, str]:
                 " oculta el .txt si no le pides que muestre las extensiones)."
             )
         return {}
-    except (OSError, UnicodeError):
-        raise ConfigError(
-            "No se puede leer el archivo .env: revisa sus permisos y guárdalo como texto UTF-8."
-        ) from None
+    except UnreadableText as error:
+        raise ConfigError(error.sentence()) from None
+    except OSError:
+        raise ConfigError("No se puede leer el archivo .env: revisa sus permisos.") from None
     # It is imported here because kit.py runs before the packages are installed.
     from dotenv.parser import parse_stream
 
     values: dict[str, str] = {}
     for line in parse_stream(StringIO(text)):
         name = line.key
-        value = line.value
+        value = _value_as_in_compose(line.original.string, line.value)
         is_broken = line.error or (name and value is None)
         is_unreadable = not is_readable(f"{name}{value}")
         if (is_broken or is_unreadable) and _is_unrelated_variable(line.original.string):
@@ -61,16 +57,28 @@ def read(folder: Path) -> dict[str, str]:
         if name is None or value is None:
             continue  # a comment
         if is_unreadable:
-            raise ConfigError(
-                f"La línea {_line_number(line)} de .env tiene letras que no están en"
-                " UTF-8: guarda el archivo con la codificación UTF-8 (en el Bloc de"
-                " notas, en Guardar como) y revisa esa línea."
+            raise ConfigError(UnreadableText(".env", _line_number(line)).sentence())
+        if name in NAMES and re.search(r"[\x07-\x0d]", value):
+            warn(
+                f"{name}, en .env, tiene un carácter de control, como el que da \\t o \\n entre"
+                " comillas dobles: si es una ruta de Windows, ponla entre comillas simples."
             )
         in_single_quotes = re.match(r"[^=]*=\s*'", line.original.string)  # taken literally
-        values[name] = (
-            value if in_single_quotes else _expand_variables(value.translate(_ESCAPES), values)
-        )
+        values[name] = value if in_single_quotes else _expand_variables(value, values)
     return values
+
+
+def _value_as_in_compose(line: str, value: str | None) -> str | None:
+    """Correct python-dotenv's value of a line where Docker Compose reads another.
+
+    Between single quotes, Compose keeps both of two backslashes. A # that begins a value is part
+    of it, also after a space."""
+    written = line.partition("=")[2].strip()
+    if value is None:
+        return None
+    if quoted := _SINGLE_QUOTED.match(written):
+        return quoted[1].replace("\\'", "'")
+    return written.partition(" #")[0].rstrip() if written.startswith("#") else value
 
 
 def _is_unrelated_variable(text: str) -> bool:

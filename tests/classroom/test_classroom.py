@@ -55,7 +55,7 @@ Nombre;Hora de unión;Hora de salida;Correo
 """.replace(";", "\t")
 LISTS = {
     "with ; in UTF-8": TWO_COLUMNS.encode(),
-    "of Excel, in ANSI": TWO_COLUMNS.replace("\n", "\r\n").encode("cp1252"),
+    "of Excel, as CSV UTF-8": TWO_COLUMNS.replace("\n", "\r\n").encode("utf-8-sig"),
     "of Excel, in Unicode, with tabs": TWO_COLUMNS.replace(";", "\t").encode("utf-16"),
     "of Moodle": '\ufeffNombre,"Apellido(s)"\n"Ana María","López García"\nÍñigo,Muñoz\n'.encode(),
     "of a form": (
@@ -117,7 +117,8 @@ def test_a_list_is_read_as_schools_export_it(content, tmp_path):
         (b"", "no hay ningún nombre"),
         ("López;Ana\n".encode(), "«López;Ana», no dice qué es el nombre y qué los apellidos"),
         (b"Nombre\n<b>Ana</b>\n", "línea 2 de la lista, «<b>Ana</b>», no parece un nombre"),
-        ("Nombre\nMuñoz\n".encode("cp850"), "no parece un nombre"),  # a DOS code page
+        ("Nombre\nMuñoz\n".encode("cp850"), "línea 2 de alumnos.csv tiene letras"),  # DOS
+        ("Nombre\nAna".encode("utf-16")[:-1], "línea 2 de alumnos.csv está cortada"),
         (b"Apellidos;Nombre\n;;\n\nGil;Eva;Ana\n", "línea 4 de la lista, «Ana», sobra"),
         # https://github.com/osiegmar/FastCSV/issues/173
         (b'Nombre;Notas\nAna;"repite\nLuis;\n', "línea 2 de la lista no se entiende"),
@@ -133,14 +134,30 @@ def test_what_is_no_list_is_told_in_one_sentence(content, words, tmp_path):
     assert words in str(told.value) and "\n" not in str(told.value)
 
 
+@pytest.mark.parametrize(
+    "content",
+    [
+        TWO_COLUMNS.replace("\n", "\r\n").encode("cp1252"),
+        "Nombre\rÁngel\r".encode("mac-roman"),
+        "Íñigo\n".encode() + "Raúl\n".encode("cp1252"),
+        "Íñigo\r\n".encode() + "Eva\r\n".encode("utf-16-le"),
+        "Íñigo\r\n".encode("utf-16") + b"Luis\r\n",
+    ],
+    ids=["of Excel, in ANSI", "of a Mac", "a pasted row", "PowerShell added", "cmd added"],
+)
+def test_a_list_whose_encoding_is_ambiguous_is_refused_with_the_way_out(content, tmp_path):
+    file = tmp_path / "alumnos.csv"
+    file.write_bytes(content)
+    with pytest.raises(roster.InvalidRoster, match=r"^La línea 2 de alumnos\.csv .*«CSV UTF-8»"):
+        roster.read_names(file)
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize("form", [*LISTS])
 def test_a_list_far_past_the_limit_is_refused_without_parsing_its_rest(form, tmp_path, monkeypatch):
     """Each form gets 20,000 copies of the row of Íñigo, with other names."""
     encoding = next(
-        each
-        for each in ("utf-8", "utf-16", "cp1252")
-        if "Íñigo" in LISTS[form].decode(each, "ignore")
+        each for each in ("utf-8", "utf-16") if "Íñigo" in LISTS[form].decode(each, "ignore")
     )
     lines = LISTS[form].decode(encoding).splitlines()
     at = next(number for number, line in enumerate(lines) if "Íñigo" in line)

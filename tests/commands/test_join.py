@@ -312,12 +312,12 @@ ENV = f"# El broker\n\n  export RABBITMQ_URL = '{OLD}'  # mío\nRETRY_DELAYS=1,2
 
 @pytest.mark.parametrize("line_end", ["\n", "\r\n", "\r"])
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-16-le"])
-def test_all_other_lines_keep_their_text_encoding_and_ends(encoding, line_end, laptop):
+def test_all_other_lines_keep_their_text_and_are_saved_in_utf8(encoding, line_end, laptop):
     file = laptop / ".env"
     file.write_bytes(ENV.replace("\n", line_end).encode(encoding))
     assert dotenv_file.write(file, {"RABBITMQ_URL": GOOD})
-    text = file.read_bytes().decode(encoding)
-    assert text.split(line_end) == [
+    text = file.read_text(encoding="utf-8")
+    assert text.split("\n") == [
         "# El broker",
         "",
         f"#  export RABBITMQ_URL = '{OLD}'  # mío",
@@ -329,16 +329,50 @@ def test_all_other_lines_keep_their_text_encoding_and_ends(encoding, line_end, l
     assert not dotenv_file.write(file, {"RABBITMQ_URL": GOOD})
 
 
-def test_comments_in_an_ansi_code_page_and_the_end_of_ms_dos_stay(laptop):
+def test_a_comment_in_an_ansi_code_page_is_not_rewritten_and_its_line_is_named(laptop):
     file = laptop / ".env"
-    file.write_bytes("# contraseña\r\nRETRY_DELAYS=1".encode("cp1252") + b"\x1a")
+    saved = "RETRY_DELAYS=1\r\n# contraseña\r\n".encode("cp1252")
+    file.write_bytes(saved)
+    assert not dotenv_file.write(file, {"RETRY_DELAYS": "1"})
+    with pytest.raises(config.ConfigError, match=r"La línea 2 de \.env .*UTF-8"):
+        dotenv_file.write(file, {"RABBITMQ_URL": GOOD})
+    assert file.read_bytes() == saved
+
+
+def test_the_end_of_ms_dos_does_not_hide_the_new_line(laptop):
+    file = laptop / ".env"
+    file.write_bytes(b"RETRY_DELAYS=1\x1a")
     dotenv_file.write(file, {"RABBITMQ_URL": GOOD})
-    assert file.read_bytes() == (
-        "# contraseña\r\nRETRY_DELAYS=1\r\n".encode("cp1252")
-        + f"RABBITMQ_URL={GOOD}\r\n".encode()
-        + b"\x1a"
-    )
-    assert config.load().urls == (GOOD,)
+    assert file.read_text() == f"RETRY_DELAYS=1\nRABBITMQ_URL={GOOD}\n"
+
+
+def test_a_setting_that_is_removed_stays_as_a_comment(laptop, caplog):
+    file = laptop / ".env"
+    file.write_text('OTRO="x" y\n\nQUEUE_TYPE=classic')
+    dotenv_file.write(file, {"QUEUE_TYPE": ""})
+    assert file.read_text() == 'OTRO="x" y\n\n#QUEUE_TYPE=classic\n'
+    assert caplog.text == ""  # python-dotenv would complain of the first line, in English.
+
+
+@pytest.mark.not_on_windows("it has no modes, and a link needs a privilege")
+@pytest.mark.parametrize("mode", [None, 0o400, 0o600, 0o640])
+def test_a_linked_env_stays_a_link_with_its_mode_and_a_new_one_is_private(laptop, mode):
+    file, target = laptop / ".env", laptop / "ajustes"
+    file.symlink_to(target)
+    if mode:
+        target.write_text(ENV, encoding="utf-16")
+        target.chmod(mode)
+    dotenv_file.write(file, {"RABBITMQ_URL": GOOD})
+    assert file.is_symlink() and config.load().urls == (GOOD,)
+    assert target.stat().st_mode & 0o777 == (mode or 0o600)
+    assert sorted(laptop.iterdir()) == [file, target]
+
+
+def test_a_backslash_in_the_url_is_saved_percent_encoded(laptop, broker, shared_node):
+    user = {"password": r"a$b\\'c", "tags": "management"}
+    shared_node.management.request("PUT", "users/ana", user)
+    assert join.main(f"amqp://ana:{user['password']}@{broker}/ana", None, yes=False) == 0
+    assert config.load().urls == (f"amqp://ana:a$b%5C%5C'c@{broker}/ana",)
 
 
 def test_to_and_fro_between_two_urls_leaves_one_comment_each(laptop):

@@ -114,3 +114,12 @@ def test_the_copy_of_a_read_only_env_file_gets_the_judges_address(tmp_path):
     assert dotenv_values(copy / ".env") == variables
     assert original.read_text() == "RABBITMQ_URL=de-nora"
     assert not original.stat().st_mode & stat.S_IWUSR
+
+
+def test_the_copy_of_an_env_file_that_mixes_encodings_gets_the_judges_address(tmp_path):
+    create(tmp_path, "nora/reto1.py")
+    saved = b"RABBITMQ_URL=de-nora\r\nCOLA=mia\r\n" + "A=1\r\n".encode("utf-16-le")
+    (tmp_path / "nora" / ".env").write_bytes(saved)
+    variables = {"RABBITMQ_URL": "del-juez"}
+    _, copy = submission.prepare_working_copy("", tmp_path / "nora/reto1.py", tmp_path, variables)
+    assert dotenv_values(copy / ".env").items() >= (variables | {"COLA": "mia"}).items()

@@ -336,7 +336,7 @@ def copy(tmp_path):
         (b"QUEUE_TYPE=Qorum", "QUEUE_TYPE='Qorum'"),
         (b"\xef\xbb\xbfQUEUE_TYPE=Qorum", "QUEUE_TYPE='Qorum'"),
         (b"QUEUE_TYPE=' '", "QUEUE_TYPE"),
-        (b"STATE_DIR=a\x00b", "STATE_DIR"),
+        (b"STATE_DIR=a\x00b", "La línea 1 de .env"),
         (b"RETRY_DELAYS=1,5;30", "RETRY_DELAYS"),
         (f"RABBITMQ_URL=amqp://g:{SECRET}/x@h".encode(), "RABBITMQ_URL"),
         ("QUEUE_TYPE=Qorum".encode("utf-16"), "QUEUE_TYPE='Qorum'"),

@@ -90,10 +90,17 @@ def test_an_env_file_is_read_however_windows_saved_it(folder, saved):
     assert found.state_dir.name in ("añejo", "a")
 
 
-def test_a_folder_of_windows_keeps_its_backslashes_between_double_quotes(folder):
-    """python-dotenv reads a tab, a line break and a vertical tab."""
-    (folder / ".env").write_text(r'STATE_DIR="C:\temp\nuevo\v2"', encoding="utf-8")
+@pytest.mark.parametrize("written", [r"C:\temp\nuevo\v2", r"'C:\temp\nuevo\v2'"])
+def test_a_folder_of_windows_keeps_its_backslashes_outside_double_quotes(folder, written):
+    (folder / ".env").write_text(f"STATE_DIR={written}", encoding="utf-8")
     assert config.load().state_dir == folder / r"C:\temp\nuevo\v2"
+
+
+def test_a_folder_of_windows_between_double_quotes_gets_a_warning(folder, capsys):
+    (folder / ".env").write_text(r'STATE_DIR="C:\temp\nuevo\v2"', encoding="utf-8")
+    assert config.dotenv() == {"STATE_DIR": "C:\temp\nuevo\v2"}
+    warning = capsys.readouterr().err
+    assert warning.startswith("Aviso: STATE_DIR, en .env") and "comillas simples" in warning
 
 
 @pytest.mark.parametrize("value", ["classic ", '"classic"', '"classic" ', "'classic'"])
@@ -134,7 +141,7 @@ def test_an_accent_in_a_code_page_is_an_error_that_names_its_line(folder):
 
 def test_an_env_file_that_is_cut_within_a_letter_is_an_error(folder):
     (folder / ".env").write_bytes("STATE_DIR=a".encode("utf-16")[:-1])
-    with pytest.raises(ConfigError, match=r"\.env"):
+    with pytest.raises(ConfigError, match=r"La línea 1 de \.env está cortada"):
         config.load()
 
 
@@ -511,19 +518,39 @@ def test_a_rate_is_kept_and_a_stall_is_not_made_up_for(monkeypatch):
     assert max(sum(at <= other < at + 1 for other in taken) for at in taken) <= 3
 
 
+@pytest.mark.parametrize("end", ["\r\n", "\n", ""])
+@pytest.mark.parametrize("password", [SECRET, f"{SECRET}x", "año€"])  # of even and odd length
 @pytest.mark.parametrize(
-    "first, second", [("utf-8", "utf-16-le"), ("utf-8-sig", "utf-16"), ("utf-16", "utf-8")]
+    "first, second",
+    [
+        ("utf-8", "utf-16-le"),
+        ("utf-8-sig", "utf-16"),
+        ("utf-16", "utf-8"),
+        ("utf-16-le", "cp1252"),
+        ("utf-16-be", "utf-8"),
+    ],
 )
-def test_a_line_that_a_shell_added_in_another_encoding_is_read_and_kept(folder, first, second):
+def test_a_line_that_a_shell_added_in_another_encoding_is_an_error_that_names_it(
+    folder, first, second, password, end
+):
     file = folder / ".env"
-    file.write_bytes(
-        "# Cópialo\r\nQUEUE_TYPE=classic\r\n".encode(first)
-        + "RETRY_DELAYS=1,2,4\r\nSTATE_DIR=año€\r\n".encode(second)
-    )
-    wanted = {"QUEUE_TYPE": "classic", "RETRY_DELAYS": "1,2,4", "STATE_DIR": "año€"}
-    assert config.dotenv() == wanted
-    dotenv_file.write(file, {"RETRY_DELAYS": "3"})
-    assert config.dotenv() == wanted | {"RETRY_DELAYS": "3"}
+    saved = "# Cópialo\r\nQUEUE_TYPE=classic\r\n".encode(first)
+    saved += f"RABBITMQ_PASSWORD={password}{end}".encode(second)
+    file.write_bytes(saved)
+    for use in config.dotenv, lambda: dotenv_file.write(file, {"RETRY_DELAYS": "3"}):
+        with pytest.raises(ConfigError, match=r"^La línea 3 de \.env .*UTF-8") as raised:
+            use()
+        assert SECRET not in str(raised.value)
+    assert file.read_bytes() == saved
+
+
+@pytest.mark.parametrize(
+    "first, second", [("utf-8", "utf-16-le"), ("utf-16", "utf-8"), ("utf-16-be", "utf-16-le")]
+)
+def test_a_setting_in_another_encoding_does_not_vanish_into_a_comment(folder, first, second):
+    (folder / ".env").write_bytes("# fin".encode(first) + "RETRY_DELAYS=1\r\n".encode(second))
+    with pytest.raises(ConfigError, match=r"La línea 1 de \.env está en otra codificación"):
+        config.load()
 
 
 @pytest.mark.parametrize(

@@ -40,7 +40,8 @@ def main(url: str, management_url: str | None, yes: bool) -> int:
 
     The checks come first, so that a typing error is reported before anything is installed.
     """
-    url = url.strip().strip("\"'").replace("${", "%24{")  # .env would expand it
+    # The programs that read .env disagree on these two signs, but not on their percent-encoding.
+    url = url.strip().strip("\"'").replace("${", "%24{").replace("\\", "%5C")
     if typo := describe_url_typo(url):
         raise config.ConfigError(f"La URL {typo}. Cópiala de tu hoja; es como {EXAMPLE_URL}")
     check_broker_reachable(url)

@@ -11,7 +11,7 @@ from typing import TypeVar
 from terminal import console
 from ecomarket import CONSUMERS
 from terminal.config import ROOT, KitError
-from terminal.text_files import is_readable, read_text
+from terminal.text_files import UnreadableText, read_text, require_readable
 from tools.lessons import actions, conditions, excerpts, flowchart, sections
 from tools.lessons.flowchart import FlowchartRow
 from tools.lessons.sections import (
@@ -168,11 +168,11 @@ def read(file: Path) -> Lesson:
     try:
         if file.stat().st_size > MAX_BYTES:
             raise KitError(f"El archivo {file.name} ocupa más de 1 MB: no puede ser una lección.")
-        return _parse_lesson(file, read_text(file))
+        return _parse_lesson(file, require_readable(file, read_text(file)))
     except OSError as error:
         raise KitError(f"No se puede leer {file.name}: {console.reason(error)}.") from None
-    except UnicodeError:
-        raise KitError(f"El archivo {file.name} no está en UTF-8: guárdalo así.") from None
+    except UnreadableText as error:
+        raise KitError(error.sentence()) from None
     except LocatedSyntaxError as mistake:
         raise KitError(
             f"En {file.name}, {mistake}. La página docs/docentes/lecciones.md dice cómo se escribe."
@@ -181,12 +181,10 @@ def read(file: Path) -> Lesson:
 
 @lru_cache(MAX_CACHED_LESSONS)  # the file is read for each step, because its author may edit it
 def _parse_lesson(file: Path, text: str) -> Lesson:
-    """Parse the text. Raises LocatedSyntaxError or UnicodeError.
+    """Parse the text. Raises LocatedSyntaxError.
 
     An indented line is text, unless it begins with a known key. A file that is not valid under
     that rule may have whole steps indented, or a text with a line such as `con = connect()`."""
-    if not is_readable(text):
-        raise UnicodeError
     text = unicodedata.normalize("NFC", text)
 
     def parse(*, indented_keys: bool, indented_titles: bool) -> Lesson:

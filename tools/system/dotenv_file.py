@@ -1,17 +1,15 @@
-"""Change settings in `.env`, preserving its other lines, its encoding and its line ends."""
+"""Change settings in `.env`. Its other lines stay, and the file is saved in UTF-8."""
 
-import codecs
+import logging
 import os
 import re
-import secrets
 import shutil
+import tempfile
 from io import StringIO
 from pathlib import Path
 
 from terminal import config, console
-from terminal.text_files import in_one_encoding
-
-CTRL_Z = b"\x1a"  # MS-DOS's end-of-file marker
+from terminal.text_files import UnreadableText, read_text, require_readable
 
 
 def write(file: Path, values: dict[str, str]) -> bool:
@@ -23,12 +21,10 @@ def write(file: Path, values: dict[str, str]) -> bool:
     if not changes:
         return False
     try:
-        encoding, text, end = decode_file(
-            in_one_encoding(file.read_bytes() if file.exists() else b"")
-        )
-        for name, value in changes.items():
-            text = update_setting_in_text(text, name, value)
-        _write_atomically(file.resolve(), text.encode(encoding, "surrogateescape") + end)
+        text = require_readable(file, read_text(file)) if file.exists() else ""
+        _save(file.resolve(), _with_values_as_comments(text, changes), changes)
+    except UnreadableText as error:
+        raise config.ConfigError(error.sentence()) from None
     except OSError as error:
         raise config.ConfigError(
             f"No se puede escribir el archivo {file} ({console.reason(error)})"
@@ -37,68 +33,54 @@ def write(file: Path, values: dict[str, str]) -> bool:
     return True
 
 
-def decode_file(raw: bytes) -> tuple[str, str, bytes]:
-    """Return the encoding, the text and the trailing bytes of a file.
+def _with_values_as_comments(text: str, changes: dict[str, str]) -> str:
+    """Return the text with a copy of each line that will change, as a comment above it, once."""
+    from dotenv.parser import parse_stream  # `join` imports this module before it is installed.
 
-    Encoding the text again and appending the trailing bytes gives the original content."""
-    encoding = "utf-8"
-    body = raw.rstrip(CTRL_Z)
-    if raw[:2] == codecs.BOM_UTF16_LE or raw[1:2] == b"\0":
-        encoding = "utf-16-le"
-    elif raw[:2] == codecs.BOM_UTF16_BE or raw[:1] == b"\0":
-        encoding = "utf-16-be"
-    if encoding != "utf-8":
-        body = raw[: len(raw) // 2 * 2]
-    return encoding, body.decode(encoding, "surrogateescape"), raw[len(body) :]
-
-
-def update_setting_in_text(text: str, name: str, value: str) -> str:
-    """Return the text with NAME=value. An earlier value is kept as a comment, once."""
-    from dotenv.parser import parse_stream  # not at the top: it may not be installed yet
-
-    mark = "\ufeff" if text.startswith("\ufeff") else ""
-    # Each parsed line includes the empty lines above it.
-    lines = [*parse_stream(StringIO(text.removeprefix("\ufeff")))]
-    present = {line.original.string.strip() for line in lines}
-    # The new line goes between these two.
-    before = ""
-    after = ""
-    for line in lines:
-        string = line.original.string
-        if line.key == name:
-            comment = _comment_out(string)
-            empty = string[: -len(string.lstrip())]
-            before = before + after + (empty if comment.strip() in present else comment)
-            after = ""
-        else:
-            after += string
-    if all(line.key != name for line in lines):
-        before = after
-        after = ""
-    if value:
-        [line_end, *_] = re.findall(r"\r\n|\n|\r", text) or [os.linesep]
-        if before and not before.endswith(("\r", "\n")):
-            before += line_end
-        before += f"{name}={value}{line_end}"
-    return mark + before + after
+    result = ""
+    for line in parse_stream(StringIO(text)):
+        written = line.original.string  # It includes the empty lines above it.
+        comment = re.sub(r"(?m)^(?=.*\S)", "#", written.rstrip()) + "\n"
+        if line.key in changes and f"\n{comment.lstrip()}" not in f"\n{text}\n":
+            result += comment
+        result += written
+    return result
 
 
-def _comment_out(string: str) -> str:
-    """Put a # before each line that is not empty."""
-    return re.sub(r"(?:^|(?<=[\r\n]))(?=[^\r\n]*\S)", "#", string)
-
-
-def _write_atomically(file: Path, content: bytes) -> None:
-    """Replace the file atomically, so that a full disk cannot destroy the old one.
+def _save(file: Path, text: str, changes: dict[str, str]) -> None:
+    """Make the changes in a copy that then replaces the file, so that it gets all or none.
 
     An existing file keeps its mode. A new one is readable by its owner only."""
-    new = file.with_name(f"{file.name}.{secrets.token_hex(4)}")
-    descriptor = os.open(new, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
+    from dotenv import set_key, unset_key
+
+    # The kit has warned of the lines that python-dotenv cannot parse, and in Spanish.
+    logging.getLogger("dotenv").setLevel(logging.ERROR)
+    descriptor, copy = tempfile.mkstemp(prefix=f"{file.name}.", dir=file.parent)
     try:
-        with open(descriptor, "wb") as stream:
-            stream.write(content)
+        with open(descriptor, "w", encoding="utf-8") as stream:
+            stream.write(text)
+        for name, value in changes.items():
+            if value:
+                set_key(copy, name, _quoted(name, value), quote_mode="never")
+            else:
+                unset_key(copy, name)
         if file.exists():
-            shutil.copymode(file, new)
-        os.replace(new, file)
+            shutil.copymode(file, copy)
+        os.replace(copy, file)
     finally:
-        new.unlink(missing_ok=True)
+        Path(copy).unlink(missing_ok=True)
+
+
+def _quoted(name: str, value: str) -> str:
+    """Return the value in a form that the kit, python-dotenv and Docker Compose read alike.
+
+    set_key's own quoting doubles a backslash between single quotes, and Compose then reads two."""
+    if not re.search(r"""[\s$#'"\\]""", value):
+        return value
+    if "$" not in value:
+        return '"' + re.sub(r'["\\]', r"\\\g<0>", value) + '"'
+    if re.search(r"\$\{|\\([\\']|$)", value):  # They disagree on these between any quotes.
+        raise config.ConfigError(
+            f"El valor de {name} no se puede guardar en .env: elige uno sin el signo $."
+        )
+    return "'" + value.replace("'", "\\'") + "'"
