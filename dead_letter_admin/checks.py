@@ -15,7 +15,8 @@ from ecomarket import CONSUMERS
 from ecomarket.dead_letters import NoDeadLetterQueue
 from queue_admin.status import depth
 from terminal.class_vhost import refuse_in_class
-from terminal.config import NAME_BYTES, ConfigError, KitError
+from terminal.config import ConfigError, KitError
+from terminal.url_parts import NAME_BYTES
 
 NAMES_SHOWN = 10
 

@@ -34,11 +34,11 @@ from ecomarket.events import USER_CREATED, InvalidUser, completed, decode, id_of
 from ecomarket.formats.fields import shown
 from ecomarket.ledger import Ledger
 from terminal.cli import state_dir
-from terminal.config import Settings, endpoints
+from terminal.config import Settings
 from terminal.listening import listen
 from terminal.ownership import undoing_on_conflict
 from terminal.stopping import stop_on_signals
-from terminal.urls import LOCAL_HOSTS
+from terminal.urls import LOCAL_HOSTS, endpoints
 
 SUMMARY_S = 1  # the summary is printed at most this often
 SLOW_HANDLER_S = 0.4  # with a slower handler, a second process is told why it does not help

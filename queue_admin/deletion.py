@@ -13,8 +13,9 @@ from queue_admin.agreement import Agreement, delete_agreed_queues, describe_dead
 from queue_admin.inspection import named_keys
 from queue_admin.queue_statistics import Management
 from queue_admin.status import Found
-from terminal.config import NAME_BYTES, TOPOLOGY_FILE, KitError, Settings
+from terminal.config import TOPOLOGY_FILE, KitError, Settings
 from terminal.greeting import require_quorum_queues
+from terminal.url_parts import NAME_BYTES
 
 
 def delete_topology(options: Namespace) -> int:

@@ -7,7 +7,8 @@ from traceback import FrameSummary, TracebackException
 from terminal import console
 from common import _locations
 from terminal._packages import PACKAGES
-from terminal.config import TOPOLOGY_FILE, masked
+from terminal.config import TOPOLOGY_FILE
+from terminal.urls import masked
 
 _ROOT = Path(__file__).parent.parent  # It is not resolved, because a frame's path is not either.
 _SHOP = _ROOT / "ecomarket"

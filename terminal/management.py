@@ -14,7 +14,8 @@ from typing import Any
 from urllib.parse import quote
 
 from terminal import _safe_deletion
-from terminal.config import MANAGEMENT_PORT, Settings
+from terminal.config import Settings
+from terminal.url_parts import MANAGEMENT_PORT
 from terminal.urls import BrokerUrl, url_host
 
 TIMEOUT_S = 3

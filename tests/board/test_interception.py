@@ -9,8 +9,8 @@ from contextlib import contextmanager
 import pika
 import pytest
 
-from terminal import config
 from terminal.config import KitError
+from terminal.url_parts import MANAGEMENT_PORT
 from terminal.urls import BrokerUrl
 from tests.support.docker import new_project_name, require_docker
 from tests.support.kit import Kit, own_vhost
@@ -341,14 +341,14 @@ def test_without_a_broker_there_is_nothing_to_intercept(foreign, monkeypatch):
 def compose_kit(tmp_path, monkeypatch):
     """Start the broker of docker compose as `kit.py broker up` does, if its image is here."""
     require_docker()
-    if can_connect("127.0.0.1", config.MANAGEMENT_PORT):
+    if can_connect("127.0.0.1", MANAGEMENT_PORT):
         pytest.skip("another program has the management port of docker-compose.yml")
     monkeypatch.setattr(node, "LOCAL_NODE", tmp_path / "broker")
     monkeypatch.setattr(compose, "STATE", tmp_path)
     monkeypatch.setattr(compose, "AMQP_PORT", free_port())
     monkeypatch.setenv("COMPOSE_PROJECT_NAME", new_project_name())
     monkeypatch.setenv("RABBITMQ_URL", f"amqp://guest:guest@127.0.0.1:{compose.AMQP_PORT}/%2F")
-    monkeypatch.setenv("RABBITMQ_MANAGEMENT_URL", f"http://127.0.0.1:{config.MANAGEMENT_PORT}")
+    monkeypatch.setenv("RABBITMQ_MANAGEMENT_URL", f"http://127.0.0.1:{MANAGEMENT_PORT}")
     try:
         assert lifecycle.up(yes=False)
         yield Kit(os.environ["RABBITMQ_URL"], tmp_path / "state")

@@ -15,6 +15,7 @@ import pytest
 
 import kit as kit_script
 from terminal import config, problems
+from terminal.url_parts import MANAGEMENT_PORT
 from tests.support.kit import Kit
 from tests.support.other_host import OtherHost
 from tests.support.paths import ROOT, WINDOWS, copy_packages
@@ -239,7 +240,7 @@ def test_no_management_api_is_sought_at_a_port_that_does_not_exist(monkeypatch):
     monkeypatch.setattr(socket, "create_connection", refuse)
     url = "amqp://ana:luna-7@127.0.0.2:56720/ana"
     assert join.management_url_to_save(url, "") == "" and join.describe_clock_skew(url, None) == ""
-    assert set(asked) == {config.MANAGEMENT_PORT}
+    assert set(asked) == {MANAGEMENT_PORT}
 
 
 def test_a_page_that_does_not_speak_http_tells_no_time():

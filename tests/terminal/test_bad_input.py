@@ -13,7 +13,8 @@ from pathlib import Path
 import pika
 import pytest
 
-from terminal import cli, config, problems
+from terminal import cli, problems
+from terminal._values import NAMES
 from tests.support import smoke
 from tests.support.accounts import own_user, set_permissions
 from tests.support.kit import Kit
@@ -315,9 +316,7 @@ def copy(tmp_path):
 
     def run(dotenv: bytes):
         (tmp_path / ".env").write_bytes(dotenv)
-        environment = {
-            name: value for name, value in os.environ.items() if name not in config.NAMES
-        }
+        environment = {name: value for name, value in os.environ.items() if name not in NAMES}
         return subprocess.run(
             [sys.executable, str(tmp_path / SETUP), "--dry-run"],
             env=environment | {"PYTHONUTF8": "1"},

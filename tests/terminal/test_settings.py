@@ -5,9 +5,10 @@ from types import SimpleNamespace
 import pytest
 
 from terminal import cli, config
+from terminal._values import NAMES
 from terminal.config import DEFAULTS, ConfigError
 from terminal.management import default_address
-from terminal.urls import BrokerUrl
+from terminal.urls import BrokerUrl, masked
 from tools.system import dotenv_file
 
 pytestmark = pytest.mark.windows(reason="editors and shells of Windows write .env differently")
@@ -18,7 +19,7 @@ SECRET = "s3cr3t0"
 def folder(tmp_path, monkeypatch):
     """Use a folder without .env and an environment without settings."""
     monkeypatch.setattr(config, "ROOT", tmp_path)
-    for name in config.NAMES:
+    for name in NAMES:
         monkeypatch.delenv(name, raising=False)
     return tmp_path
 
@@ -236,7 +237,7 @@ def test_a_password_given_as_a_part_may_have_any_character(folder, monkeypatch, 
     monkeypatch.setenv("RABBITMQ_PASS", password)
     assert config.load().urls == (of_file,)
     assert BrokerUrl(of_file).password == password
-    assert config.masked(of_file) == "amqp://guest@127.0.0.1:5672/%2F"
+    assert masked(of_file) == "amqp://guest@127.0.0.1:5672/%2F"
 
 
 def test_each_part_in_the_environment_takes_precedence_over_the_env_file(folder, monkeypatch):
@@ -501,7 +502,7 @@ def test_delays_from_a_millisecond_to_a_day_are_valid():
     ],
 )
 def test_a_url_is_shown_without_its_password(url, shown):
-    assert config.masked(url) == shown
+    assert masked(url) == shown
 
 
 def test_a_rate_is_kept_and_a_stall_is_not_made_up_for(monkeypatch):

@@ -5,6 +5,7 @@ import sys
 import pytest
 
 from terminal import _sources, cli, config
+from terminal._values import NAMES
 from tests.support.refusals import SECRET
 
 
@@ -13,7 +14,7 @@ def dotenv(tmp_path, monkeypatch):
     """Use a new process's state, and return the path of its .env."""
     monkeypatch.setattr(config, "ROOT", tmp_path)
     monkeypatch.setattr(_sources, "_warned", set())
-    for name in (*config.NAMES, _sources.OVERRIDDEN_ON_PURPOSE):
+    for name in (*NAMES, _sources.OVERRIDDEN_ON_PURPOSE):
         monkeypatch.delenv(name, raising=False)
     return tmp_path / ".env"
 

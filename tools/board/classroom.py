@@ -8,8 +8,9 @@ from dataclasses import replace
 from typing import Any, TypedDict
 
 from terminal import config
-from terminal.config import KitError, Settings, endpoints
+from terminal.config import KitError, Settings
 from terminal.management import segment
+from terminal.urls import endpoints
 from tools.board.interception import BrokerInterceptor
 from tools.board.log import Log
 from tools.brokers import health

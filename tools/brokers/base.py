@@ -6,8 +6,8 @@ discovery.find_broker() returns one of them. Standard library only.
 from abc import ABC, abstractmethod
 
 from terminal import cli, console
-from terminal.config import KitError, masked
-from terminal.urls import BrokerUrl
+from terminal.config import KitError
+from terminal.urls import BrokerUrl, masked
 from tools.brokers.probes import answers_amqp
 from tools.system.ports import is_local_address
 

@@ -16,6 +16,7 @@ from pathlib import Path
 
 from terminal import config, console
 from terminal.config import KitError
+from terminal.url_parts import MANAGEMENT_PORT
 from terminal.urls import AMQP_PORTS, BrokerUrl
 from tools.brokers import accounts, known_logins
 from tools.brokers.base import Broker, default_guest_login
@@ -29,7 +30,6 @@ from tools.system.wait import wait_until
 
 SERVICE = "rabbitmq"  # its name in docker-compose.yml
 AMQP_PORT = AMQP_PORTS["amqp"]
-MANAGEMENT_PORT = config.MANAGEMENT_PORT
 PORT_BINDINGS_FORMAT = '--format={{json (index .HostConfig.PortBindings "5672/tcp")}}'
 WILDCARD_ADDRESSES = {"", "0.0.0.0"}  # as Docker lists a port that is published without an address
 EMPTY_ENV = Path(__file__).with_name("empty.env")

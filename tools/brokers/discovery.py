@@ -26,7 +26,7 @@ from terminal import cli, config, console
 from terminal.config import KitError, Settings
 from terminal.greeting import read_greeting
 from terminal.problems import sentence
-from terminal.urls import BrokerUrl
+from terminal.urls import BrokerUrl, masked
 from tools.brokers import compose, portable
 from tools.brokers.base import Broker, NoBroker, url_for_display
 from tools.brokers.compose import ComposeBroker
@@ -228,7 +228,7 @@ def _use_running(stack: ExitStack, delays: str) -> str | None:
         broker = find_broker([Source.SETTINGS])
         if not broker:
             raise NoBroker(
-                f"RABBITMQ_URL está puesta y ningún broker responde en {config.masked(configured)}."
+                f"RABBITMQ_URL está puesta y ningún broker responde en {masked(configured)}."
                 " Arráncalo, o quita RABBITMQ_URL para que el kit busque uno."
             )
         return _isolate(stack, broker, broker.description, delays)

@@ -7,7 +7,7 @@ import os
 
 from terminal import config, console
 from terminal.config import KitError
-from terminal.urls import BrokerUrl
+from terminal.urls import BrokerUrl, masked
 from tools.brokers import accounts, compose, discovery
 from tools.brokers.base import Broker, NoBroker, url_for_display, url_with_password_placeholder
 from tools.brokers.discovery import MANAGED, configured_url, find_broker
@@ -80,7 +80,7 @@ def _start(url: str, yes: bool) -> Broker:
     """Start the broker of docker compose or, without Docker, the private node."""
     if not BrokerUrl(url).is_local:
         raise NoBroker(
-            f"RABBITMQ_URL apunta a {config.masked(url)}, que no responde y que"
+            f"RABBITMQ_URL apunta a {masked(url)}, que no responde y que"
             " desde aquí no se puede arrancar: arráncalo en ese equipo o quita"
             " RABBITMQ_URL."
         )

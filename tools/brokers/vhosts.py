@@ -21,9 +21,9 @@ from queue_admin import status
 from queue_admin.foreign_bindings import bound_to_exchange
 from queue_admin.inspection import API_ERRORS
 from terminal.class_vhost import is_given_by_a_class, refuse_in_class
-from terminal.config import EXCHANGE, ConfigError, KitError, Settings, masked
+from terminal.config import EXCHANGE, ConfigError, KitError, Settings
 from terminal.management import ALL_PERMISSIONS, ManagementClient, segment
-from terminal.urls import BrokerUrl
+from terminal.urls import BrokerUrl, masked
 from tools.brokers import demo_queues
 from tools.brokers.demo_queues import IsolationError
 from tools.brokers.node import HTTP_TIMEOUT_S

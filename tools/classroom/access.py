@@ -6,8 +6,8 @@ from dataclasses import dataclass
 from urllib.parse import urlsplit
 
 from terminal import cli, config, console
-from terminal.config import KitError, Settings, endpoints
-from terminal.urls import LOCAL_HOSTS, BrokerUrl, url_host
+from terminal.config import KitError, Settings
+from terminal.urls import LOCAL_HOSTS, BrokerUrl, endpoints, url_host
 from tools.brokers import compose, lifecycle
 from tools.brokers.accounts import GUEST_HASH_PARAMETER
 from tools.brokers.base import Broker, NoBroker

@@ -6,8 +6,9 @@ from dataclasses import dataclass, replace
 from common.exchange import DEAD_LETTER_QUEUE
 from ecomarket import CONSUMERS
 from terminal._safe_deletion import POLICY_NAME
-from terminal.config import CLASS_VHOST, KitError, endpoints
+from terminal.config import CLASS_VHOST, KitError
 from terminal.management import segment
+from terminal.urls import endpoints
 from tools.brokers.management import AdminClient
 from tools.classroom import store
 from tools.classroom.access import ClassroomBroker

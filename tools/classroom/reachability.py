@@ -10,7 +10,8 @@ import sys
 from contextlib import suppress
 
 from terminal import cli, config, console
-from terminal.urls import BrokerUrl
+from terminal.url_parts import MANAGEMENT_PORT
+from terminal.urls import AMQP_PORTS, BrokerUrl
 from tools.brokers.probes import answers_amqp
 
 CONNECT_TIMEOUT_S = 5
@@ -32,7 +33,7 @@ def describe_url_typo(url: str) -> str:
     if "," in url:
         return "lleva una coma: entre los números van puntos"
     scheme, separator, rest = url.partition("://")
-    if scheme not in config.AMQP_PORTS or not separator:
+    if scheme not in AMQP_PORTS or not separator:
         return "tiene que empezar por amqp://"
     login, at, location = rest.rpartition("@")
     user, _, password = login.partition(":")
@@ -52,7 +53,7 @@ def _describe_host_or_port_typo(server: str) -> str:
         return "no dice bien el servidor, que va detrás de la @"
     host = match[1]
     port = match[2]
-    if port == str(config.MANAGEMENT_PORT):
+    if port == str(MANAGEMENT_PORT):
         return (
             f"tiene el puerto de la página de gestión, {port}; el de los programas suele ser 5672"
         )

@@ -3,6 +3,7 @@
 from argparse import Namespace
 
 from terminal import cli, config, console
+from terminal.urls import masked
 from tools.brokers import lifecycle
 from tools.brokers.discovery import find_broker
 
@@ -27,7 +28,7 @@ def run_status() -> int:
         lifecycle.describe(broker)
         return cli.EXIT_OK
     console.print_line(
-        f"Ningún broker responde en {config.masked(settings.urls[0])}."
+        f"Ningún broker responde en {masked(settings.urls[0])}."
         " Arráncalo con python kit.py broker up o revisa RABBITMQ_URL."
     )
     return cli.EXIT_NO_BROKER

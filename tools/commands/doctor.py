@@ -20,7 +20,7 @@ from terminal import _moved_venv, cli, config, console
 from ecomarket import CONSUMERS
 from queue_admin.findings import COLOURS, FAILED, MARKS, NOT_CHECKED, OK, WARNING
 from terminal.greeting import Greeting, read_greeting, speaks_tls
-from terminal.urls import BrokerUrl
+from terminal.urls import LOCAL_HOSTS, BrokerUrl
 from tools import environment
 from tools.brokers import compose, portable
 from tools.brokers.compose import DockerProblem
@@ -272,7 +272,7 @@ def alarms_and_queues(loaded: config.Settings) -> Iterator[Finding]:
 def what_is_there(host: str, port: int) -> str:
     """Describe a program that accepts connections but does not answer an AMQP handshake."""
     node = local_node()
-    if node and node.port == port and host in config.LOCAL_HOSTS and node.running:
+    if node and node.port == port and host in LOCAL_HOSTS and node.running:
         return (
             "está el broker de kit.py broker up y no contesta: quizá está congelado. Lo"
             " despierta python kit.py broker up"

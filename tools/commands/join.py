@@ -15,7 +15,8 @@ from terminal import cli, config, console
 from common._waiting import breakable
 from terminal.config import CLASS_VHOST
 from terminal.management import default_address, direct_opener
-from terminal.urls import BrokerUrl
+from terminal.url_parts import MANAGEMENT_PORT
+from terminal.urls import BrokerUrl, endpoints, masked
 from tools import environment
 from tools.classroom.reachability import (
     BrokerUnreachable,
@@ -67,7 +68,7 @@ def main(url: str, management_url: str | None, yes: bool) -> int:
 
 def save_to_dotenv(values: dict[str, str]) -> None:
     file = config.ROOT / ".env"
-    shown = config.masked(values[URL_SETTING])
+    shown = masked(values[URL_SETTING])
     had_another = file.exists() and URL_SETTING in config.dotenv()
     if not dotenv_file.write(file, values):
         console.print_line(f"{file} ya usaba {shown}: no cambia nada.")
@@ -96,8 +97,7 @@ def log_in(settings: config.Settings, url: str) -> None:
         if problem := explain_login_error(url, repr(error)):
             raise config.ConfigError(problem) from None
         raise refusal(error, url) or BrokerUnreachable(
-            f"No se puede entrar en el broker de {config.endpoints([url])}:"
-            f" {problems.describe(error)}."
+            f"No se puede entrar en el broker de {endpoints([url])}: {problems.describe(error)}."
         ) from None
 
 
@@ -138,7 +138,7 @@ def explain_login_error(url: str, answer: str) -> str:
 def management_url_to_save(url: str, given: str) -> str:
     """Return the value for `.env`, or "" if the scripts find the management API without it."""
     default = default_address(url)
-    usual = f"{default.rpartition(':')[0]}:{config.MANAGEMENT_PORT}"
+    usual = f"{default.rpartition(':')[0]}:{MANAGEMENT_PORT}"
     address = given or next(filter(fetch_management_date_header, (default, usual)), default)
     return "" if address == default else address
 

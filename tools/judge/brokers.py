@@ -8,7 +8,7 @@ from pathlib import Path
 from terminal import config, console
 from common import connection
 from terminal.class_vhost import at_home, in_class
-from terminal.urls import BrokerUrl
+from terminal.urls import BrokerUrl, masked
 from tools.brokers import compose, discovery
 from tools.brokers.base import NoBroker
 from tools.brokers.container import Container, temporary_container
@@ -50,7 +50,7 @@ def _start_or_find_broker(
         if not all_kill_broker and (url := _student_vhost_url()):
             console.print_line(
                 "En este equipo no hay RabbitMQ: el juez trabaja en tu vhost,"
-                f" {config.masked(url)}, con colas suyas, y no toca las tuyas."
+                f" {masked(url)}, con colas suyas, y no toca las tuyas."
             )
             return url
     try:
