@@ -177,7 +177,7 @@ def memory(bench: Bench) -> dict:
 
 
 def ledger(bench: Bench) -> dict:
-    """Time and disk space of the ledger's rows, and how long deleting the old ones takes."""
+    """Time and disk space of the ledger's rows."""
     count = MANY * bench.events
     book = Ledger(bench.folder, "age")
     with closing(book.db):
@@ -188,22 +188,17 @@ def ledger(bench: Bench) -> dict:
         book.commit()
         book.db.execute("PRAGMA wal_checkpoint(TRUNCATE)")
         size = book.path.stat().st_size
-        nothing_old_s = took(book.forget_old)
-        book.db.execute("UPDATE done SET done_at = 0")
-        all_old_s = took(book.forget_old)
     return {
         "rows": 10 * (count // 10),
         "first_tenth_per_s": round(rates[0]),
         "last_tenth_per_s": round(rates[-1]),
         "repeated_us": round(lookup_s * 1e6),
         "bytes_per_row": round(size / count),
-        "nothing_old_s": round(nothing_old_s, 2),
-        "all_old_s": round(all_old_s, 1),
     }
 
 
 def event_of(event_id: str) -> Event:
-    """Return an event that has only an id, which is all that the ledger reads."""
+    """Return an event that has only an id."""
     return Event(event_id, "", "")
 
 

@@ -408,7 +408,6 @@ SUMMARIES: dict[str, Callable[[dict], str]] = {
     "ledger": (
         "Of {rows} rows, the first tenth is written at {first_tenth_per_s} rows/s and the last at"
         " {last_tenth_per_s}. A row takes {bytes_per_row} bytes, and finding a duplicate takes"
-        " {repeated_us} µs. The deletion takes {nothing_old_s} s if no row is old, and"
-        " {all_old_s} s if all are."
+        " {repeated_us} µs."
     ).format_map,
 }

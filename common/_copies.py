@@ -10,8 +10,10 @@ import logging
 import time
 
 from ._message import ACK, NACK, RETURN, TIMEOUT, Message
+from ._pika_patches import frame_bytes
 from .delivery import Delivery
 from .publishing import ConfirmedChannel
+from .retry import fit_into_frame
 
 SLOW_CONFIRM_S = 2  # a copy that has no confirm after this time is overdue, and that is logged
 log = logging.getLogger(__name__)
@@ -31,6 +33,7 @@ class Copies:
         if not delivery.copy or not delivery.channel.is_open:
             return  # with its channel lost, the broker delivers the original again
         queue, properties = delivery.copy
+        fit_into_frame(properties, frame_bytes(delivery.channel))
         # The default exchange "" routes to the queue of that name. If the queue is missing, the
         # broker returns a mandatory message; it would confirm and drop any other.
         copy = self.channel.basic_publish("", queue, delivery.body, properties, mandatory=True)

@@ -1,5 +1,6 @@
 """Workarounds for pika 1.5: read why a channel was closed, publish on pika's own thread without a
-detour, see how far a transfer has come, reach the socket, and drop too deeply nested headers.
+detour, read the size of a frame, see how far a transfer has come, reach the socket, and drop too
+deeply nested headers.
 
 They read private attributes, so the requirements admit only the minor version that is tested.
 """
@@ -34,6 +35,11 @@ def inner_channel(channel: Any) -> Any:
     thread-safe channel itself.
     """
     return getattr(channel, "_channel", channel)
+
+
+def frame_bytes(channel: Any) -> int:
+    """Return the size of the largest frame, as the channel's connection has negotiated it."""
+    return int(inner_channel(channel).connection.params.frame_max)
 
 
 class ByteCounts(NamedTuple):

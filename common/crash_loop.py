@@ -1,72 +1,72 @@
 """An event that kills the process again and again becomes a dead letter.
 
+Otherwise the broker would deliver it until its delivery limit, and the healthy events that were
+prefetched behind it would reach that limit too.
+
 A redelivered event may have killed a process. So each start is counted on disk before the handler
 runs. The count is deleted when the handler ends, whether it succeeds or fails, and when a person
-stops the process.
+stops the process. The counts are in the file of an SQLiteLedger.
 """
 
-import sqlite3
+import hashlib
 from collections.abc import Iterator
-from contextlib import closing, contextmanager, suppress
+from contextlib import contextmanager, suppress
+from typing import Any
 
-from common.errors import FatalError, PermanentError, is_debugger_quit
-from ecomarket._sqlite_uri import sqlite_uri
-from ecomarket.ledger import Ledger
+from .delivery import Delivery
+from .errors import FatalError, PermanentError, is_debugger_quit
 
 MAX_STARTS = 5  # Only redeliveries are counted, so the process dies six times in all.
-_LOCK_TIMEOUT_S = 0.5  # for forget_at_exit()
-TABLE = "CREATE TABLE IF NOT EXISTS started (event_id TEXT PRIMARY KEY, starts INTEGER);"
+FORGET_SQL = "DELETE FROM kit_starts WHERE message = ?"
+_TABLE = "CREATE TABLE IF NOT EXISTS kit_starts (message TEXT PRIMARY KEY, starts INTEGER)"
 
 
 class CrashLoop(PermanentError):
     """The event has been started more than MAX_STARTS times, and has never ended."""
 
 
+def key_of(delivery: Delivery, queue: str) -> str:
+    """Return what identifies a message of a queue, even if it has no id or cannot be decoded."""
+    names = repr((queue, delivery.properties.message_id)).encode()
+    return hashlib.sha256(names + delivery.body).hexdigest()
+
+
 @contextmanager
-def counted(ledger: Ledger, event_id: str) -> Iterator[None]:
-    """Count a start of the event on disk before the block begins. Raises CrashLoop.
+def counted(ledger: Any, key: str) -> Iterator[None]:
+    """Count a start of the message on disk before the block begins. Raises CrashLoop.
 
     When the block ends, the count is deleted in the transaction of the event."""
     try:
-        note_start(ledger, event_id)
+        note_start(ledger, key)
         yield
     except BaseException as error:
         if isinstance(error, FatalError | KeyboardInterrupt) or is_debugger_quit(error):
-            with suppress(FatalError):  # The script ends, and the disk may be what has failed.
-                if not isinstance(error, FatalError):
-                    ledger.rollback()  # The interruption may have left half of the event.
-                forget(ledger, event_id)
+            with suppress(Exception):  # The program ends, and the disk may be what has failed.
+                ledger.rollback()  # The interruption may have left half of the event.
+                forget(ledger, key)
                 ledger.commit()
         elif isinstance(error, Exception):
-            forget(ledger, event_id)
+            forget(ledger, key)
         raise
-    forget(ledger, event_id)
+    forget(ledger, key)
 
 
-def note_start(ledger: Ledger, event_id: str) -> None:
-    """Count a start of the event, and commit the count. Raises CrashLoop."""
+def note_start(ledger: Any, key: str) -> None:
+    """Count a start of the message, and commit the count. Raises CrashLoop."""
     ledger.begin()
+    ledger.execute(_TABLE)
     ledger.execute(
-        "INSERT INTO started VALUES (?, 1)"
-        " ON CONFLICT (event_id) DO UPDATE SET starts = starts + 1",
-        event_id,
+        "INSERT INTO kit_starts VALUES (?, 1)"
+        " ON CONFLICT (message) DO UPDATE SET starts = starts + 1",
+        key,
     )
-    [starts] = ledger.execute("SELECT starts FROM started WHERE event_id = ?", event_id).fetchone()
-    ledger.commit()  # This commits nothing else: a redelivered event is a batch of its own.
+    [starts] = ledger.execute("SELECT starts FROM kit_starts WHERE message = ?", key).fetchone()
+    ledger.commit()
     if starts > MAX_STARTS:
-        raise CrashLoop(f"el proceso ha muerto más de {MAX_STARTS} veces con este evento")
+        raise CrashLoop(f"the process has died more than {MAX_STARTS} times with this event")
 
 
-def forget(ledger: Ledger, event_id: str) -> None:
-    """Delete the count of the event's starts, in the transaction of the event."""
+def forget(ledger: Any, key: str) -> None:
+    """Delete the count of the message's starts, in the transaction of the event."""
     ledger.begin()
-    ledger.execute("DELETE FROM started WHERE event_id = ?", event_id)
-
-
-def forget_at_exit(ledger: Ledger, event_id: str) -> None:
-    """Delete the count in the middle of the handler, because a second Ctrl-C ends the process."""
-    with suppress(sqlite3.Error):
-        ledger.db.close()  # This undoes the handler's work, and releases the lock.
-        uri = sqlite_uri(ledger.path, "mode=rw")
-        with closing(sqlite3.connect(uri, timeout=_LOCK_TIMEOUT_S, uri=True)) as db, db:
-            db.execute("DELETE FROM started WHERE event_id = ?", [event_id])
+    ledger.execute(FORGET_SQL, key)

@@ -1,107 +1,117 @@
-"""Notice a copy of a consumer that has kept the name of the original, and so shares its ledger.
+"""Refuse a copy of a consumer that has kept either the original's name or its queue.
 
-Without this, each of the two would skip the events that the other has done. The ledger lists the
-scripts that use it. The first is the original, which may rename its queue or its file. A copy has
-another file, another queue and other code, and its events are recorded apart. What the ledger
-had recorded before it listed any script is done for all of them.
+With the queue, the copy would take the original's events. With the name it would share the ledger,
+and each would skip the events that the other has done. A copy that keeps both is another process of
+the same consumer.
+
+The first row of a ledger's table kit_scripts is its original, which may rename its file or its
+queue. Any other row is a copy whose events were stored before format 10, in a scope of their own.
 """
 
-import ast
+import sqlite3
 import sys
+from collections.abc import Iterator
+from contextlib import closing, suppress
 from pathlib import Path
 from typing import NamedTuple
 
 from terminal import console
+from common.errors import ConfigError
 from ecomarket import CONSUMERS
 from ecomarket._scripts import CONSUMER_SCRIPTS
+from ecomarket._sqlite_uri import sqlite_uri
 from ecomarket.ledger import Ledger
 from terminal.config import ROOT, TOPOLOGY_FILE
 
 TABLE = "CREATE TABLE IF NOT EXISTS kit_scripts (file TEXT, queue TEXT UNIQUE);"
-# The table at the top of ledger.py explains the fractions. Another process may have listed its
-# script meanwhile, and what it has recorded since then is its own.
-_SHARE_EARLIER_ROWS = """UPDATE done SET done_at = done_at - 0.25
-    WHERE done_at - CAST(done_at AS INTEGER) = 0.5 AND NOT EXISTS (SELECT 1 FROM kit_scripts)"""
+_ROWS = "SELECT file, queue FROM kit_scripts ORDER BY rowid"
 
 
-class _ConsumerScript(NamedTuple):
+class _Script(NamedTuple):
+    name: str
     file: str  # It is relative to the kit's folder if it is inside, because that folder may move.
     queue: str
 
-    def read_normalized_code(self) -> list[str]:
-        """Return the script's statements in a form that can be compared with another's.
+    def line_with(self, text: str) -> int:
+        """Return the number of the file's first line that has this text in quotes, or 0."""
+        with suppress(OSError):
+            source = (ROOT / self.file).read_text("utf-8", "replace").replace("'", '"')
+            for number, line in enumerate(source.splitlines(), 1):
+                if f'"{text}"' in line:
+                    return number
+        return 0
 
-        Comments, the docstring, declare() and the name of the queue are left out.
-        """
-        try:
-            statements = ast.parse((ROOT / self.file).read_bytes()).body
-        except (OSError, SyntaxError, ValueError):
-            return [self.file]
-        return [
-            ast.dump(statement).replace(repr(self.queue), "")
-            for statement in statements
-            if not isinstance(statement, ast.Expr) and getattr(statement, "name", "") != "declare"
-        ]
+    def place_of(self, text: str) -> str:
+        line = self.line_with(text)
+        return f"la línea {line} de {Path(self.file).name}" if line else Path(self.file).name
 
 
-def assign_ledger_scope(ledger: Ledger, consumer: str, queue: str) -> str:
-    """Return the scope under which the running script records its events.
+def admit(ledger: Ledger, name: str, queue: str, is_ephemeral: bool) -> str:
+    """Check the running script, and return the scope in which the ledger records its events.
 
-    The original script has the scope "". A new or renamed script is recorded in the
-    ledger, and a copy that has kept the original's consumer name gets a warning.
-    """
+    An ephemeral copy takes nobody's events, and a scope keeps its own apart. Raises ConfigError."""
     file = Path(sys.argv[0]).resolve()
     file = file.relative_to(ROOT) if file.is_relative_to(ROOT) else file
-    this = _ConsumerScript(console.clean(file.as_posix()), queue)
-    listed = this
-    if consumer in CONSUMER_SCRIPTS:
-        listed = _ConsumerScript(f"{CONSUMER_SCRIPTS[consumer]}.py", CONSUMERS[consumer])
-    if not _read_recorded_scripts(ledger):
-        ledger.execute(_SHARE_EARLIER_ROWS)
-        ledger.execute(
-            "INSERT OR IGNORE INTO kit_scripts (rowid, file, queue) VALUES (1, ?, ?)", *listed
+    this = _Script(name, console.clean(file.as_posix()), queue)
+    if not is_ephemeral and (owner := next(_other_owners_of_queue(this, ledger.path.parent), None)):
+        raise ConfigError(
+            f"{queue} es la cola de {owner.name}, y {name} le quitaría sus eventos: cambia QUEUE,"
+            f" en {this.place_of(queue)}, para darle su propia cola."
         )
-    original, *copies = _read_recorded_scripts(ledger)
+    first = _listed(name) if name in CONSUMERS else this
+    ledger.execute(
+        "INSERT OR IGNORE INTO kit_scripts (rowid, file, queue) VALUES (1, ?, ?)", *first[1:]
+    )
+    original, *copies = (_Script(name, *row) for row in ledger.execute(_ROWS).fetchall())
     if this.queue == original.queue:
         return ""
-    known = next((copy for copy in copies if copy.file == this.file or copy.queue == queue), None)
-    if not known and (this.file == original.file or not (ROOT / original.file).exists()):
-        ledger.execute("UPDATE kit_scripts SET file = ?, queue = ? WHERE rowid = 1", *this)
-        return ""
-    console.print_error(
-        f"Aviso: {file.name} se llama {consumer}, como {Path(original.file).name}, y los dos"
-        f' escriben en {ledger.path.name}. Si es otro consumidor, cambia Consumer("{consumer}", …)'
-        " para darle su propio nombre."
-    )
-    if known:
-        return known.queue
-    if this.read_normalized_code() == original.read_normalized_code():
-        return ""
-    ledger.execute("INSERT OR IGNORE INTO kit_scripts VALUES (?, ?)", *this)
-    return queue
+    stored_copy = next((one for one in copies if one.file == this.file or one.queue == queue), None)
+    if this.file != original.file and (ROOT / original.file).exists():
+        if not is_ephemeral:
+            raise ConfigError(
+                f"{file.name} se llama {name}, como {Path(original.file).name}, y cada uno se"
+                f' saltaría los eventos del otro: cambia Consumer("{name}", …), en'
+                f" {this.place_of(name)}, para darle su propio nombre."
+            )
+        return (stored_copy or this).queue
+    if stored_copy:
+        return stored_copy.queue
+    ledger.execute("UPDATE kit_scripts SET file = ?, queue = ? WHERE rowid = 1", *this[1:])
+    return ""
+
+
+def _listed(name: str) -> _Script:
+    return _Script(name, f"{CONSUMER_SCRIPTS[name]}.py", CONSUMERS[name])
+
+
+def _other_owners_of_queue(this: _Script, state_dir: Path) -> Iterator[_Script]:
+    """Yield the other consumers that use this script's queue, by CONSUMERS or by their ledgers."""
+    if CONSUMERS.get(this.name) == this.queue:
+        return
+    for other in map(_listed, CONSUMERS):
+        if other.queue == this.queue and other.file != this.file and (ROOT / other.file).exists():
+            yield other
+    for other in _originals_in(state_dir):
+        is_rival = other.queue == this.queue and other.name != this.name and other.file != this.file
+        # Its script may have been edited since it last ran.
+        if is_rival and other.line_with(other.name) and other.line_with(other.queue):
+            yield other
+
+
+def _originals_in(state_dir: Path) -> Iterator[_Script]:
+    for file in sorted(state_dir.glob("*.db")):
+        if file.stem != "users":  # The service must be the first to open its file (_wal.py).
+            with (
+                suppress(sqlite3.Error),  # It is no ledger.
+                # With mode=ro, SQLite would leave a -shm file behind.
+                closing(sqlite3.connect(sqlite_uri(file, "mode=rw"), uri=True)) as db,
+            ):
+                yield from [_Script(file.stem, *row) for row in db.execute(f"{_ROWS} LIMIT 1")]
 
 
 def read_script_queues(ledger: Ledger) -> list[str]:
     """Return the queues of the original script and of its copies."""
-    return [script.queue for script in _read_recorded_scripts(ledger)]
-
-
-def _read_recorded_scripts(ledger: Ledger) -> list[_ConsumerScript]:
-    rows = ledger.execute("SELECT file, queue FROM kit_scripts ORDER BY rowid")
-    return [_ConsumerScript(*row) for row in rows]
-
-
-def warn_if_queue_is_taken(consumer: str, queue: str) -> None:
-    """Warn if CONSUMERS gives this queue to another consumer.
-
-    That happens when a copied script has a new name but keeps the original's queue.
-    """
-    for other, its_queue in CONSUMERS.items():
-        if its_queue == queue and other != consumer:
-            console.print_error(
-                f"Aviso: {queue} es la cola de {other}, que no recibirá los eventos que procese"
-                f" {consumer}. Si es otro consumidor, dale su propia cola en QUEUE."
-            )
+    return [queue for _, queue in ledger.execute(_ROWS)]
 
 
 def warn_of_queue_mismatch(consumer: str, queue: str) -> None:

@@ -12,7 +12,7 @@ from typing import Any
 from urllib.parse import urlsplit
 
 from terminal import _mistakes, class_vhost, console
-from common import OutboxSender, exchange, retry
+from common import OutboxSender, crash_loop, exchange, retry
 from common._locations import format_frame_location
 from common._sqlite_errors import reproduce_file_error
 from common.dead_letters import DeadLetter
@@ -25,7 +25,6 @@ from ecomarket import (
     _mail_origin,
     _pace,
     _tables,
-    crash_loop,
     maildir,
     simulation,
 )
@@ -42,8 +41,8 @@ from terminal.urls import LOCAL_HOSTS, endpoints
 
 SUMMARY_S = 1  # the summary is printed at most this often
 SLOW_HANDLER_S = 0.4  # with a slower handler, a second process is told why it does not help
-FORGET_S = 3600  # the ledger's old rows are deleted this often
 _MAX_SKIPPED_TYPES = 100  # A publisher may make up a new type for each event.
+CRASH_LOOP = f"el proceso ha muerto más de {crash_loop.MAX_STARTS} veces con este evento"
 IN_CLASS = (
     f"En el vhost {class_vhost.CLASS_VHOST} recibes lo que se publica mientras escuchas, y"
     f" no hay reintentos: lo que falle va a {exchange.DEAD_LETTER_QUEUE} de tu propio"
@@ -83,7 +82,6 @@ class Consumer(Subscriber):
     ) -> None:
         settings = options.settings
         self.options = options
-        self._counted = ""  # the id of the event whose start crash_loop has counted, while it runs
         # A signal sets stop_wanted.
         self._signals = stop_on_signals(self, before_exit=self._clear_crash_count)
         listen(options.steps)
@@ -119,15 +117,14 @@ class Consumer(Subscriber):
         self._summary = summary
         self._done_at_last_summary = 0
         self._summary_at = 0.0  # the time.monotonic() of the next summary
-        self._forget_at = 0.0  # the time.monotonic() of the next deletion of old rows
 
     def _open_ledger(self, name: str, tables: str) -> Ledger:
         options = self.options
         _tables.warn_of_column_mismatch(options.settings.state_dir / f"{name}.db", tables)
         if not options.report:
-            own_tables = crash_loop.TABLE + _copied_scripts.TABLE + announcement(options.settings)
-            tables = own_tables + tables
-        ledger = Ledger(state_dir(options, name), name, tables, lambda: self.stop_wanted)
+            tables = _copied_scripts.TABLE + announcement(options.settings) + tables
+        folder = state_dir(options, name)
+        ledger = Ledger(folder, name, tables, lambda: self.stop_wanted, for_report=options.report)
         if name == "email":
             maildir.add_from_files(ledger, options.settings.state_dir)
         if options.report:  # all its figures are of one moment, even while a consumer works
@@ -136,11 +133,11 @@ class Consumer(Subscriber):
 
     def basic_consume(self, queue: str, prefetch_count: int = 200) -> Iterator[Delivery]:
         if queue != self._queue and not self.options.report:
-            self.ledger.scope = _copied_scripts.assign_ledger_scope(self.ledger, self.name, queue)
-            if not self.ledger.scope:  # A copy has been told to take a name of its own.
+            self.ledger.scope = _copied_scripts.admit(
+                self.ledger, self.name, queue, self._ephemeral
+            )
+            if not self.ledger.scope:
                 _copied_scripts.warn_of_queue_mismatch(self.name, queue)
-            if not self._ephemeral:
-                _copied_scripts.warn_if_queue_is_taken(self.name, queue)
         if self._outbox and not self._has_begun:
             sending = _follow_ups.run_outbox_sender(self.settings, self.ledger.path, self._outbox)
             self._sender = self._sending.enter_context(sending)
@@ -168,14 +165,18 @@ class Consumer(Subscriber):
 
     # ------------------------------------------------------------ an event
 
-    def run_handler(self, delivery: Delivery, handler: Callable, before: Callable | None) -> Any:
-        """Do the work of once() for an event of its types, and return the line to print.
-
-        An event that kills the process again and again becomes a dead letter.
-        """
+    def once(self, delivery: Delivery, handler: Callable, before: Callable | None = None) -> Any:
         if _pace.pause_s:
             self.finish()  # The events that are done get their acks before the pause.
             _pace.pause_before_event(self._is_stop_wanted)
+        try:
+            return super().once(delivery, handler, before)
+        except crash_loop.CrashLoop as error:
+            error.args = (CRASH_LOOP,)
+            raise
+
+    def run_handler(self, delivery: Delivery, handler: Callable, before: Callable | None) -> Any:
+        """Do the work of once() for an event of its types, and return the line to print."""
         event = decode(delivery.body, delivery.properties)
         delivery.event = event
         delivery.event_id = event.id
@@ -186,27 +187,15 @@ class Consumer(Subscriber):
             event = completed(event, delivery.properties)
             delivery.event = event
             delivery.event_id = event.id
-        if not delivery.redelivered:
-            return self._run_with_simulated_failure(delivery, handler, before)
-        self._counted = event.id
-        try:
-            with crash_loop.counted(self.ledger, event.id):
-                return self._run_with_simulated_failure(delivery, handler, before)
-        finally:
-            self._counted = ""
-
-    def _clear_crash_count(self) -> None:
-        if self._counted:
-            crash_loop.forget_at_exit(self.ledger, self._counted)
-
-    def _run_with_simulated_failure(
-        self, delivery: Delivery, handler: Callable, before: Callable | None
-    ) -> Any:
         headers = delivery.properties.headers
         if headers and simulation.HEADER in headers:
             attempts = len(self.settings.delays_of(self._queue)) + 1
             simulation.obey(headers, self.name, attempts)
         return super().run_handler(delivery, handler, before)
+
+    def _clear_crash_count(self) -> None:
+        if self._current and (key := self._crash_key(self._current)):
+            self.ledger.forget_start_at_exit(key)
 
     def is_fatal(self, error: Exception) -> bool:
         """InvalidUser concerns only one event, so a program may catch it and go on."""
@@ -220,9 +209,6 @@ class Consumer(Subscriber):
 
     def before_copy(self, delivery: Delivery) -> None:
         prepare_copy(delivery.body, delivery.properties)
-        if delivery.redelivered and delivery.state is State.WORKED:
-            # Undoing its work has also restored the count of its starts, but this was no crash.
-            crash_loop.forget(self.ledger, delivery.event_id)
 
     def _on_other_queue_dead_letter(self, delivery: Delivery, found: DeadLetter) -> None:
         """Send it back to the dead letter queue. An ack alone would take it from its consumer."""
@@ -359,9 +345,6 @@ class Consumer(Subscriber):
             self._print_summary()
         self._warn_of_lock_contention()
         super().now_and_then()
-        if now > self._forget_at:
-            self._forget_at = now + FORGET_S
-            self.ledger.forget_old()
 
     def _warn_of_lock_contention(self) -> None:
         """Warn once that processes with a slow handler wait for each other's ledger lock."""

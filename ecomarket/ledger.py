@@ -1,44 +1,51 @@
 """The record of the events that one consumer has processed, in SQLite.
 
 An event is not processed twice, because its row is written in the same transaction as its effect
-(common/sqlite_ledger.py).
+(common/sqlite_ledger.py). No row is ever deleted.
 
-done_at is in seconds, by the ledger's own clock. Its fraction says which version wrote the row:
+A row has the event's key, the time, and a checksum of the person whom the event is about. The key
+is Event.key, followed by the ledger's scope if it has one. A key that is a UUID takes 16 bytes.
 
-| key of a row | done_at | which event is done |
-|---|---|---|
-| the 16 bytes of a UUID | whole | this id, whoever published it: written by earlier versions |
-| the 16 bytes of a UUID | ends in .5 | this id of the kit's own publishers, or of a flat event |
-| Event.key | ends in .5 | this id of this source |
-| Event.key and a scope | ends in .5 | this event, by a copied script (_copied_scripts.py) |
+A row that was stored before format 10 has no person, so its event is done whoever it is about.
+The fraction of its done_at says for whom else it is done:
 
-A row without a scope is of the original script. If it is whole or ends in .25 instead of .5, it was
-written before the ledger told scripts apart, and its event is done for all of them.
+| done_at | the event is done |
+|---|---|
+| is whole | whatever its source, in every scope |
+| ends in .25 | in every scope |
+| ends in .5 | only under this key |
 """
 
 import sqlite3
 import time
+import zlib
 from collections.abc import Callable
+from contextlib import closing, suppress
 from pathlib import Path
 
+from common import crash_loop
+from common.errors import PermanentError
 from common.sqlite_ledger import SQLiteLedger
+from ecomarket._sqlite_uri import sqlite_uri
 from ecomarket.database import StateFile
 from ecomarket.events import Event
-from ecomarket.formats.fields import UUID, as_uuid
+from ecomarket.formats.fields import UUID, as_uuid, shown
 
-KEEP_DAYS = 90  # A copy of an event that arrives later than this is processed again.
-JUMP_DAYS = 8  # A larger step of the system clock is ignored, because the clock may be wrong.
-DAY_S = 86_400
-TICK_S = 3600
 TABLE = """CREATE TABLE IF NOT EXISTS done (
-    event_id BLOB PRIMARY KEY, done_at INTEGER NOT NULL) WITHOUT ROWID;"""
+    event_id BLOB PRIMARY KEY, done_at INTEGER NOT NULL, person INTEGER) WITHOUT ROWID;"""
+_LOCK_TIMEOUT_S = 0.5  # for forget_start_at_exit()
+
+
+class ReusedId(PermanentError):
+    """An event has the id of one that is done, but is about another person."""
 
 
 class Ledger(StateFile, SQLiteLedger):
     """One consumer's file, STATE_DIR/<consumer>.db, which all its processes share.
 
     `tables` is the SQL that creates the handler's own tables. If `state_dir` is None, the ledger is
-    in memory. Raises StateError or Stopped."""
+    in memory. With `for_report`, a file of an earlier format stays as it is, and takes no events.
+    Raises StateError or Stopped."""
 
     def __init__(
         self,
@@ -46,13 +53,25 @@ class Ledger(StateFile, SQLiteLedger):
         consumer: str,
         tables: str = "",
         stop_wanted: Callable[[], bool] = lambda: False,
+        *,
+        for_report: bool = False,
     ):
         path = state_dir / f"{consumer}.db" if state_dir else Path(":memory:")
-        self.scope = ""  # An event is done once in each scope.
+        self.scope = ""  # An event is done once in each scope (_copied_scripts.py).
         self.slowest_handler_s = 0.0  # For so long, no other process could write.
-        self._now = 0  # the ledger's own clock
-        self._tick_at = -1.0  # when to advance that clock, by time.monotonic()
         super().__init__(path, TABLE + tables, stop_wanted)
+        if not (for_report or self._has_persons()):
+            self._migrate_to_format_10()
+
+    def _has_persons(self) -> bool:
+        return ("person",) in self.execute("SELECT name FROM pragma_table_info('done')").fetchall()
+
+    def _migrate_to_format_10(self) -> None:
+        self.begin()
+        if not self._has_persons():  # Another process may have been faster.
+            self.execute("ALTER TABLE done ADD COLUMN person INTEGER")
+            self.execute("DROP TABLE IF EXISTS kit_clock")
+        self.commit()
 
     def handle(self, event: Event, handler: Callable[[Event, sqlite3.Connection], str]) -> str:
         began_at = time.monotonic()
@@ -61,57 +80,55 @@ class Ledger(StateFile, SQLiteLedger):
         return line or "procesado"  # None would mean a duplicate.
 
     def note(self, event: Event) -> bool:
-        if time.monotonic() > self._tick_at:
-            self._tick()
+        """Raises ReusedId."""
         key = _row_key(event, self.scope)
-        if isinstance(key, str) and self._done_by_earlier_version(event):
+        if isinstance(key, str) and self._is_done_under_another_key(event):
             return False
-        done_at = self._now + 0.5  # The table at the top of this file explains the .5.
-        return self.execute("INSERT OR IGNORE INTO done VALUES (?, ?)", key, done_at).rowcount > 0
+        person = _person_of(event)
+        insert = "INSERT OR IGNORE INTO done VALUES (?, ?, ?)"
+        if self.execute(insert, key, int(time.time()), person).rowcount:
+            return True
+        [stored] = self.execute("SELECT person FROM done WHERE event_id = ?", key).fetchone()
+        if stored not in (None, person):
+            raise ReusedId(
+                f"el id {shown(event.id)} ya se usó con otra persona; haz que el publicador no"
+                " repita los ids. Para procesar este evento, dale un id nuevo en el archivo de"
+                " dead_letter_consumer.py --export, y envíalo con --replay --from"
+            )
+        return False
 
     def knows(self, event: Event) -> bool:
-        """Return whether the event has been processed."""
+        """Return whether an event with this id has been processed."""
         key = _row_key(event, self.scope)
         row = self.execute("SELECT 1 FROM done WHERE event_id = ?", key).fetchone()
-        return row is not None or self._done_by_earlier_version(event)
+        return row is not None or self._is_done_under_another_key(event)
 
-    def _done_by_earlier_version(self, event: Event) -> bool:
+    def _is_done_under_another_key(self, event: Event) -> bool:
+        """Look for a row without a person that covers the event, as the table at the top says."""
         if self.scope and self._fraction_of(_row_key(event, scope="")) == 0.25:
             return True
-        # The first versions processed only events whose id is a UUID, in any of its spellings.
-        uuid = as_uuid(event.id)
+        uuid = as_uuid(event.id)  # Each row with a whole done_at has a UUID as its key.
         return uuid is not None and self._fraction_of(uuid.bytes) == 0
 
     def _fraction_of(self, key: bytes | bytearray | str) -> float | None:
-        """Return the fraction of a row's done_at, or None if there is no such row."""
-        row = self.execute("SELECT done_at FROM done WHERE event_id = ?", key).fetchone()
+        """Return the fraction of done_at, or None if no row without a person has this key."""
+        select = "SELECT done_at FROM done WHERE event_id = ? AND person IS NULL"
+        row = self.execute(select, key).fetchone()
         return row[0] % 1 if row else None
 
-    def forget_old(self) -> None:
-        in_batch = self.db.in_transaction
-        self.begin()
-        self._tick()
-        self.execute("DELETE FROM done WHERE done_at < ?", self._now - KEEP_DAYS * DAY_S)
-        if not in_batch:
-            self.commit()
+    def forget_start_at_exit(self, key: str) -> None:
+        """Delete a count of crash_loop.py within a handler: a second Ctrl-C ends the process."""
+        with suppress(sqlite3.Error):
+            self.db.close()  # This undoes the handler's work, and releases the lock.
+            uri = sqlite_uri(self.path, "mode=rw")
+            with closing(sqlite3.connect(uri, timeout=_LOCK_TIMEOUT_S, uri=True)) as db, db:
+                db.execute(crash_loop.FORGET_SQL, [key])
 
-    def _tick(self) -> None:
-        """Advance the ledger's own clock along with the system clock, unless that has jumped.
 
-        The ledger's clock starts at the time of the newest row that is not dated in the future."""
-        wall = int(time.time())
-        self.execute("CREATE TABLE IF NOT EXISTS kit_clock (own INTEGER, wall INTEGER)")
-        ledger_time, wall_before = self.execute("SELECT own, wall FROM kit_clock").fetchone() or (
-            self._newest_before(wall + 1) or wall,
-            wall,
-        )
-        step = wall - wall_before
-        self._now = int(ledger_time) + (step if abs(step) <= JUMP_DAYS * DAY_S else 0)
-        self.execute("REPLACE INTO kit_clock (rowid, own, wall) VALUES (1, ?, ?)", self._now, wall)
-        self._tick_at = time.monotonic() + TICK_S
-
-    def _newest_before(self, moment: int) -> float | None:
-        return self.execute("SELECT max(done_at) FROM done WHERE done_at < ?", moment).fetchone()[0]
+def _person_of(event: Event) -> int:
+    """Return a checksum of the event's user. It is signed, so that SQLite stores it in 4 bytes."""
+    user = f"{event.user_id}\n{event.nombre}\n{event.email}".lower()
+    return zlib.crc32(user.encode("utf-8", "surrogatepass")) - 2**31
 
 
 def _row_key(event: Event, scope: str) -> bytearray | str:

@@ -76,7 +76,8 @@ class Effects(Acks):
         if not self.pending:
             self.db.execute("BEGIN IMMEDIATE")
         if self.db.execute(
-            "INSERT OR IGNORE INTO done VALUES (?, ?)", (UUID(event.id).bytes, int(time.time()))
+            "INSERT OR IGNORE INTO done (event_id, done_at) VALUES (?, ?)",
+            (UUID(event.id).bytes, int(time.time())),
         ).rowcount:
             self.handler(event, self.db)
             self.left -= 1

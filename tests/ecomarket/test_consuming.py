@@ -305,7 +305,7 @@ def done(event, db) -> str:
 def starts(kit) -> list[tuple]:
     """As committed."""
     with closing(sqlite3.connect(kit.state / "loyalty.db")) as db:
-        return db.execute("SELECT starts FROM started").fetchall()
+        return db.execute("SELECT starts FROM kit_starts").fetchall()
 
 
 @pytest.mark.any_broker
@@ -316,4 +316,4 @@ def test_a_retry_after_once_is_not_counted_as_a_crash_of_a_redelivered_event(kit
         consumer.retry(begun, OSError("the mail server is down"))
         consumer.finish()
         assert not consumer.ledger.knows(events.decode(begun.body))
-        assert consumer.ledger.db.execute("SELECT * FROM started").fetchall() == []
+        assert consumer.ledger.db.execute("SELECT * FROM kit_starts").fetchall() == []

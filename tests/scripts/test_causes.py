@@ -6,7 +6,7 @@ from contextlib import closing
 
 import pytest
 
-from ecomarket.crash_loop import MAX_STARTS
+from common.crash_loop import MAX_STARTS
 from ecomarket.events import user_created
 from terminal._sources import OVERRIDDEN_ON_PURPOSE
 from terminal.urls import BrokerUrl
@@ -195,7 +195,7 @@ def test_a_second_ctrl_c_is_no_crash(edited, kit):
         consumer.ctrl_c()
         consumer.wait_for("Otro Ctrl-C")
         assert consumer.interrupt() == 130
-    assert column(kit, "loyalty.db", "SELECT starts FROM started") == []
+    assert column(kit, "loyalty.db", "SELECT starts FROM kit_starts") == []
     assert_is_handled_at_its_first_attempt(edited.kit)
 
 

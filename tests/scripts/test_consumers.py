@@ -362,16 +362,33 @@ def test_several_processes_share_a_queue_without_duplicate_effects(kit):
     assert kit.depth("loyalty_queue") == 0
 
 
-def test_an_idle_consumer_deletes_old_ledger_rows(kit):
-    publish(kit, 1)
+def test_an_event_of_long_ago_is_still_a_duplicate(kit):
+    [event] = publish(kit, 1)
     kit.call_ok(SCRIPTS["loyalty"], "--limit", "1")
-    with closing(sqlite3.connect(kit.state / "loyalty.db")) as ledger:
+    with closing(sqlite3.connect(kit.state / "loyalty.db")) as ledger, ledger:
         ledger.execute("UPDATE done SET done_at = 0")
-        ledger.commit()
-        kit.start_consumer("loyalty")
-        wait_until(lambda: not ledger.execute("SELECT count(*) FROM done").fetchone()[0],
-                   "the old row to be deleted")
-        assert ledger.execute("SELECT count(*) FROM accounts").fetchone()[0] == 1
+    kit.call_ok(SCRIPTS["loyalty"], "--idle-timeout", "0.1")
+    kit.publish_event(event)
+    assert "duplicados 1" in kit.call_ok(SCRIPTS["loyalty"], "--limit", "1").stdout
+    assert kit.report(LOYALTY) == {"accounts": 1, "points": 100}
+
+
+def test_a_user_with_the_number_of_another_is_a_dead_letter_that_its_advice_mends(kit, tmp_path):
+    kit.declare()
+    for nombre in "Ana", "Luis", "Ana":
+        user = {"id": 1, "nombre": nombre, "email": f"{nombre}@eco.example"}
+        kit.publish(json.dumps({"event_type": "UsuarioCreado"} | user).encode())
+    printed = kit.call_ok(EMAIL, "--limit", "3").stdout
+    assert "procesados 1, duplicados 1, a dead_letter_queue 1" in printed
+    assert "ya se usó con otra persona" in printed
+    export = tmp_path / "dead.jsonl"
+    kit.call_ok("dead_letter_consumer.py", "--export", str(export))
+    line = json.loads(export.read_bytes())
+    line["body_json"]["id"] = 2
+    export.write_text(json.dumps(line), encoding="utf-8")
+    kit.call_ok("dead_letter_consumer.py", "--replay", "--from", str(export))
+    assert "correo enviado a Luis@eco.example" in kit.call_ok(EMAIL, "--limit", "1").stdout
+    assert (kit.report(EMAIL), kit.depth("dead_letter_queue")) == ({"emails": 2}, 0)
 
 
 @pytest.mark.guarantee(number=1)

@@ -2,6 +2,7 @@
 
 import json
 import sqlite3
+import uuid
 from contextlib import closing
 
 import pytest
@@ -111,24 +112,61 @@ def test_a_declare_that_binds_only_on_its_first_call_binds(edited, kit):
 # ---------------------------------------------------------------- a copy
 
 
-@pytest.mark.parametrize("order", [(LOYALTY, "mine.py"), ("mine.py", LOYALTY)])
-def test_a_copy_that_keeps_the_name_and_its_original_each_do_an_event_once(edited, kit, order):
-    edited.edit(LOYALTY, *OWN_QUEUE, save_as="mine.py")
-    assert 'cambia Consumer("loyalty", …)' in start_and_stop(edited, "mine.py")
-    edited.edit("mine.py", *OWN_WORK)
+@pytest.mark.parametrize("has_original_run", [True, False])
+@pytest.mark.parametrize(
+    "changes, kept",
+    [
+        (OWN_QUEUE, 'Consumer("loyalty"'),
+        ((*OWN_QUEUE, *OWN_WORK), 'Consumer("loyalty"'),
+        (('"loyalty"', '"sms"'), 'QUEUE = "loyalty_queue"'),
+    ],
+)
+def test_a_copy_that_keeps_the_name_or_the_queue_is_told_its_line_and_takes_no_event(
+    edited, kit, changes, kept, has_original_run
+):
+    if has_original_run:
+        start_and_stop(edited, LOYALTY)
+    edited.edit(LOYALTY, *changes, save_as="mine.py")
+    kit.publish_event()
+    line = edited.line_with("mine.py", kept)
+    assert f"la línea {line} de mine.py" in edited.run("mine.py", *ONE, code=78)
+    assert "procesados 1." in edited.run(LOYALTY, *ONE)
+
+
+def test_a_copy_of_a_consumer_that_is_not_in_consumers_cannot_take_its_queue(edited):
+    names = '"loyalty"', '"sms"'
+    edited.edit(LOYALTY, *OWN_QUEUE, *names, save_as="sms.py")
+    start_and_stop(edited, "sms.py")
+    edited.edit("sms.py", '"sms"', '"push"', save_as="push.py")
+    assert "sms_queue es la cola de sms" in edited.run("push.py", *ONE, code=78)
+    start_and_stop(edited, "sms.py")
+    edited.edit("sms.py", '"sms_queue"', '"texts_queue"')  # The original gives its queue up.
+    start_and_stop(edited, "push.py")
+
+
+def test_a_copy_that_keeps_both_is_another_process_of_the_consumer(edited, kit):
+    edited.edit(LOYALTY, *OWN_WORK, save_as="mine.py")
     kit.publish_event(kit.publish_event())
-    for script in order:
-        printed = edited.run(script, "--limit", "2")
-        assert "procesados 1, duplicados 1" in printed
-        assert ("Aviso" in printed) == (script == "mine.py")
+    assert "procesados 1." in edited.run("mine.py", *ONE)
+    assert "duplicados 1" in edited.run(LOYALTY, *ONE)
 
 
-@pytest.mark.parametrize("how", ["in place", "in a copy", "with its file"])
+@pytest.mark.parametrize("changes", [OWN_QUEUE, ('"loyalty"', '"sms"')])
+def test_an_ephemeral_copy_and_its_original_each_do_an_event_once(edited, kit, changes):
+    edited.edit(LOYALTY, *changes, save_as="mine.py")
+    copy = kit.start(str(edited.folder / "mine.py"), "--ephemeral", "--limit", "2")
+    copy.wait_for("escucha")
+    kit.publish_event(kit.publish_event())
+    assert copy.end() == 0 and "procesados 1, duplicados 1" in copy.text()
+    assert "procesados 1, duplicados 1" in edited.run(LOYALTY, "--limit", "2")
+
+
+@pytest.mark.parametrize("how", ["in place", "with its file"])
 def test_a_consumer_whose_queue_is_renamed_still_knows_what_it_has_done(edited, kit, how):
     event = kit.publish_event()
     edited.run(LOYALTY, *ONE)
     script = LOYALTY if how == "in place" else "mine.py"
-    edited.edit(LOYALTY, *OWN_QUEUE, *(() if how == "in a copy" else OWN_WORK), save_as=script)
+    edited.edit(LOYALTY, *OWN_QUEUE, *OWN_WORK, save_as=script)
     if how == "with its file":
         (edited.folder / LOYALTY).unlink()
     start_and_stop(edited, script)
@@ -137,29 +175,29 @@ def test_a_consumer_whose_queue_is_renamed_still_knows_what_it_has_done(edited, 
     assert "procesados 1, duplicados 1" in edited.run(script, "--limit", "2")
 
 
-@pytest.mark.parametrize("first", [LOYALTY, "mine.py"])
-@pytest.mark.parametrize("fraction", [0, 0.5], ids=["of the first versions", "of 6.0"])
-def test_what_a_ledger_did_before_it_told_scripts_apart_is_done_for_a_copy_too(
-    edited, kit, first, fraction
-):
+@pytest.mark.parametrize(
+    "scope, done_at",
+    [("\tsms_queue", 7.5), ("", 7.25), ("", 7)],
+    ids=["its own row", "a row for every scope", "a row for every source"],
+)
+def test_what_a_copy_stored_in_format_9_is_reported_and_stays_done(edited, kit, scope, done_at):
     earlier = kit.publish_event()
     edited.run(LOYALTY, *ONE)
+    key = earlier.id + scope if scope else uuid.UUID(earlier.id).bytes
     with closing(sqlite3.connect(kit.state / "loyalty.db")) as db, db:
-        db.execute("DROP TABLE kit_scripts")
-        db.execute("UPDATE done SET done_at = CAST(done_at AS INTEGER) + ?", [fraction])
+        db.execute("DROP TABLE done")
+        db.execute("CREATE TABLE done (event_id BLOB PRIMARY KEY, done_at INTEGER NOT NULL)")
+        db.execute("INSERT INTO done VALUES (?, ?)", (key, done_at))
+        db.execute("INSERT INTO kit_scripts VALUES ('mine.py', 'sms_queue')")
     edited.edit(LOYALTY, *OWN_QUEUE, *OWN_WORK, save_as="mine.py")
-    start_and_stop(edited, first)
+    assert "cuentas: 1" in edited.run("mine.py", "--report")
+    edited.run("mine.py", code=78)
+    (edited.folder / LOYALTY).unlink()
     start_and_stop(edited, "mine.py")
     kit.publish_event(earlier)
     kit.publish_event()
-    for script in LOYALTY, "mine.py":
-        printed = edited.run(script, "--limit", "2", "--json").splitlines()
-        assert [json.loads(line)["outcome"] for line in printed[:2]] == ["duplicate", "done"]
-
-
-def test_a_copy_that_keeps_the_queue_is_warned(edited):
-    edited.edit(LOYALTY, '"loyalty"', '"sms"', save_as="mine.py")
-    assert "loyalty_queue es la cola de loyalty" in start_and_stop(edited, "mine.py")
+    printed = edited.run("mine.py", "--limit", "2", "--json").splitlines()
+    assert [json.loads(line)["outcome"] for line in printed[:2]] == ["duplicate", "done"]
 
 
 # ---------------------------------------------------------------- fields, types and delays

@@ -10,9 +10,9 @@ line with `delivery_mode`. The lines are read when the step begins, because stud
 
 import re
 import textwrap
-from collections.abc import Container, Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass
-from pathlib import Path
+from pathlib import Path, PurePosixPath
 from typing import TypedDict
 
 from ecomarket import CONSUMERS
@@ -101,19 +101,31 @@ class CodeExcerpt:
         return lines[: end + 1][:MAX_LINES] if end < len(lines) else []
 
 
-def parse(text: str, files: Container[str]) -> CodeExcerpt:
+def parse(text: str, files: Collection[str]) -> CodeExcerpt:
     """Parse a line of the key `código`, which must name one of these files.
 
     Raises LessonSyntaxError.
     """
     file, _, lines = (part.strip() for part in text.partition(":"))
-    if file not in files:
-        raise LessonSyntaxError(f"{quote(file)} no es un archivo de código del kit")
+    file = _find_file(file, files)
     after, _, lines = lines.rpartition(" > ")
     first, _, last = lines.partition(" ... ")
     if not first:
         raise unrecognized_text_error(text)
     return CodeExcerpt(file, after.strip(), first.strip(), last.strip())
+
+
+def _find_file(path: str, files: Collection[str]) -> str:
+    """Return this file, or the only one of its name, because a lesson may quote one that has moved.
+
+    Raises LessonSyntaxError."""
+    name = PurePosixPath(path).name
+    namesakes = [file for file in files if PurePosixPath(file).name == name]
+    if path in files:
+        return path
+    if len(namesakes) == 1 and any(map(PurePosixPath(path).match, OTHER_SOURCES)):
+        return namesakes[0]
+    raise LessonSyntaxError(f"{quote(path)} no es un archivo de código del kit")
 
 
 def allowed_source_files() -> dict[str, Path]:

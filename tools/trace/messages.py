@@ -30,6 +30,7 @@ SELF_EXPLANATORY_ERRORS = {
     "PermanentError",
     "MalformedEvent",
     "CrashLoop",
+    "ReusedId",
     "delivery_limit",
 }
 
