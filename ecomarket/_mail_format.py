@@ -8,7 +8,8 @@ import re
 from collections.abc import Callable
 from datetime import datetime, timedelta
 from email.header import Header
-from email.utils import format_datetime
+from email.utils import format_datetime, formataddr, parseaddr
+from functools import lru_cache
 
 from terminal import console
 from common.errors import PermanentError
@@ -18,6 +19,7 @@ from ecomarket.formats.fields import USER_CREATED, UUID, shown
 from ecomarket.formats.times import clock_seconds
 
 Compose = Callable[[Event], tuple[str, str]]  # It returns the subject and the text.
+_SHOP = "Ecomarket"  # the name of a sender that has none
 _EPOCH = datetime(1970, 1, 1)
 _ADDRESS = re.compile(r"[\w.!#$%&'*+/=?^`{|}~-]{1,64}@[\w.-]{1,252}", re.ASCII)
 # A subject that fits on its line, and that no reader takes for encoded words
@@ -59,7 +61,7 @@ def _mime_message(event: Event, sender: str, encoded_subject: str, text: str, nu
     zone = "-0000" if event.time[-1] in "zZ" else event.time[-6:].replace(":", "")
     name = _encoded_words(_replace_line_breaks(event.nombre), "To")
     head = (
-        f"From: Ecomarket <{sender}>\n"
+        f"From: {_from_header(sender)}\n"
         f"To: {name}\n <{event.email}>\n"
         f"Subject: {encoded_subject}\nDate: {date[:-5]}{zone}\n"
         f"Message-ID: <{_message_id(event, number)}@ecomarket.example>\nMIME-Version: 1.0\n"
@@ -68,6 +70,19 @@ def _mime_message(event: Event, sender: str, encoded_subject: str, text: str, nu
     )
     lines = b"\n".join(text.encode(errors="replace").splitlines()) + b"\n"
     return (head.encode("ascii") + binascii.b2a_qp(lines, istext=True)).replace(b"\n", b"\r\n")
+
+
+def split_sender(sender: str) -> tuple[str, str]:
+    """Return the name and the address of `Name <address>`. A bare address has the name ""."""
+    return parseaddr(sender) if sender.endswith(">") else ("", sender)
+
+
+@lru_cache  # Every message of a consumer has the same sender.
+def _from_header(sender: str) -> str:
+    name, address = split_sender(sender)
+    if _PLAIN_SUBJECT.fullmatch(name):
+        return formataddr((name or _SHOP, address))
+    return f"{_encoded_words(_replace_line_breaks(name), 'From')}\n <{address}>"
 
 
 def _replace_line_breaks(text: str) -> str:

@@ -5,12 +5,12 @@ A parser raises ValueError for any other value, and ADVICE says what to write in
 
 import re
 from collections.abc import Collection
+from email.utils import getaddresses
 from urllib.parse import SplitResult, unquote
 
 from terminal import url_parts
 from common._urls import split_url
 from common.settings import MAX_DELAYS
-from terminal._sources import warn
 from terminal.url_parts import MANAGEMENT_PORT, NAME_BYTES
 from terminal.urls import AMQP_PORTS, BrokerUrl
 
@@ -27,8 +27,18 @@ DEFAULTS = {
     "EVENT_FORMAT": "cloudevents",
 }
 NAMES = (*DEFAULTS, *url_parts.NAMES, "SSL_CERT_FILE")  # every setting that the kit reads
+# The settings that many scripts do without. A wrong value of one stops only those that use it.
+CHECKED_ON_USE = (
+    "STATE_DIR",
+    "RABBITMQ_CA_FILE",
+    "RABBITMQ_MANAGEMENT_URL",
+    "SMTP_URL",
+    "SMTP_FROM",
+    "EVENT_FORMAT",
+)
 EVENT_FORMATS = "cloudevents", "flat", "course"
 SMTP_PORTS = {"smtp": 587, "smtps": 465}
+MAX_SENDER_LETTERS = 500
 MAX_DELAY_S = 24 * 3600
 _SECONDS_PER_UNIT = {"ms": 0.001, "s": 1, "min": 60, "m": 60, "h": 3600}
 _PERCENT_ENCODING_ADVICE = (
@@ -50,7 +60,9 @@ ADVICE = {  # what to write instead of a value that is not valid
     " contraseña son opcionales, no pueden llevar ñ ni tildes, ni un espacio al principio o al"
     " final, y en ellos / se escribe %2F, # es %23, ? es %3F, [ es %5B y ] es %5D; ejemplo:"
     " smtp://127.0.0.1:1025",
-    "SMTP_FROM": "escribe una dirección de correo, sin nombre; ejemplo: ana@eco.example",
+    "SMTP_FROM": "escribe una sola dirección de correo, sin ñ ni tildes, y si quieres un nombre"
+    " delante, entre comillas dobles si lleva comas; ejemplo: Tienda Verde <hola@eco.example>",
+    "EVENT_FORMAT": "escribe cloudevents, flat o course",
 }
 
 
@@ -85,21 +97,31 @@ def parse_smtp_url(text: str) -> str:
     return text
 
 
-def parse_email_address(text: str) -> str:
+def parse_sender(text: str) -> str:
     """Validate SMTP_FROM. A domain without a dot, as in root@localhost, is left to the server."""
+    if not text:
+        return text
+    if len(text) > MAX_SENDER_LETTERS or not text.isprintable():
+        raise ValueError(text)
+    [(_, address)] = getaddresses([text])  # Several addresses raise ValueError too.
     part = r'[^\s@<>,;:"()\\]+'
-    if text and not (
-        text.isascii() and text.isprintable() and re.fullmatch(f"{part}@{part}", text)
-    ):
+    # The parser skips what it does not understand, so the address must be the one that was written.
+    is_as_written = text == address or text.endswith(f"<{address}>")
+    if not (is_as_written and address.isascii() and re.fullmatch(f"{part}@{part}", address)):
         raise ValueError(text)
     return text
 
 
 def parse_management_url(text: str) -> str:
-    text = text.partition("/#/")[0]  # A browser shows the address with the name of the page.
-    if text and ("@" in text or not _split_server_url(text, ("http", "https"))):
+    """Return the address of the management pages, to which a client appends /api/ and a path."""
+    text = text.partition("#/")[0]  # A browser shows the address with the name of the page.
+    if not text:
+        return text
+    if "@" in text:
         raise ValueError(text)
-    return text.rstrip("/")
+    parts = _split_server_url(text, ("http", "https"))
+    prefix = re.sub(r"(/+api(/overview|/index\.html)?)?/*$", "", parts.path, flags=re.IGNORECASE)
+    return parts._replace(path=prefix).geturl()
 
 
 def _split_server_url(url: str, schemes: Collection[str]) -> SplitResult:
@@ -142,10 +164,7 @@ def parse_queue_type(text: str) -> str:
 
 
 def parse_event_format(text: str) -> str:
-    """Return the format that EVENT_FORMAT names, or else the default.
-
-    An unknown value is only a warning, because the variable may be another program's."""
-    if (name := text.strip().lower()) in EVENT_FORMATS:
-        return name
-    warn("EVENT_FORMAT no vale, y los eventos se publican como cloudevents: escribe eso o flat.")
-    return DEFAULTS["EVENT_FORMAT"]
+    text = text.strip().lower()
+    if text not in EVENT_FORMATS:
+        raise ValueError(text)
+    return text

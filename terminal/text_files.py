@@ -4,6 +4,8 @@ import json
 import re
 from pathlib import Path
 
+MB = 1_000_000
+MAX_BYTES = 10 * MB  # A list of 200 students, with all that a school exports, has under 0.1 MB.
 IN_NOTEPAD = "en el Bloc de notas, con Guardar como"
 _OTHER_LETTERS = "tiene letras que no están en UTF-8"
 _MIXED = "está en otra codificación que el principio del archivo, como pasa al añadirla con >>"
@@ -27,13 +29,43 @@ class UnreadableText(ValueError):
         return f"{self}: guarda el archivo en UTF-8 ({how}) y revísalo desde esa línea."
 
 
-def read_text(file: Path) -> str:
+class FileTooLarge(UnreadableText):
+    """A file is far larger than any of its kind, so it is probably another one."""
+
+    def __init__(self, name: str, max_bytes: int) -> None:
+        ValueError.__init__(self, f"El archivo {name} ocupa más de {max_bytes / MB:g} MB")
+
+    def sentence(self, how: str = IN_NOTEPAD) -> str:
+        return f"{self}, que es el máximo: comprueba que es el archivo correcto."
+
+
+def read_bytes(file: Path, *, max_bytes: int = MAX_BYTES) -> bytes:
+    """Return the content of a file. Raises OSError and FileTooLarge.
+
+    A file that is too large is not read. A pipe or a device has no size, so it is read up to the
+    limit."""
+    size = file.stat().st_size
+    content = bytearray()
+    with file.open("rb") as stream:
+        while size <= max_bytes and (chunk := stream.read(MB)):
+            content += chunk
+            size = len(content)
+    if size > max_bytes:
+        raise FileTooLarge(file.name, max_bytes)
+    return bytes(content)
+
+
+def read_text(file: Path, *, max_bytes: int = MAX_BYTES) -> str:
+    """Return the text of a file. Raises what read_bytes() and decode() do."""
+    return decode(file, read_bytes(file, max_bytes=max_bytes))
+
+
+def decode(file: Path, raw: bytes) -> str:
     """Return the text of a UTF-8 or UTF-16 file, without byte order mark. Lines end in "\\n".
 
     One 8-bit code page cannot be told from another, so letters in any of them become surrogates.
-    Call is_readable() or require_readable() on the parts that matter. Raises OSError, and
-    UnreadableText for a file that mixes encodings and for UTF-16 that is cut short."""
-    raw = file.read_bytes()
+    Call is_readable() or require_readable() on the parts that matter. Raises UnreadableText for a
+    file that mixes encodings and for UTF-16 that is cut short."""
     if len(raw) % 2:  # cmd's copy ends a file with Ctrl-Z, which is one byte also in UTF-16.
         raw = raw.removesuffix(b"\x1a")
     encoding = json.detect_encoding(raw)

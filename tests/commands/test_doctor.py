@@ -49,6 +49,13 @@ def test_a_working_setup_exits_with_0(kit):
     assert f"RabbitMQ {kit.node.management.request('GET', 'overview')['rabbitmq_version']}" in shown
 
 
+def test_each_wrong_setting_is_named_and_the_broker_is_still_checked(kit):
+    names = "SMTP_URL", "SMTP_FROM", "EVENT_FORMAT", "RABBITMQ_MANAGEMENT_URL", "RABBITMQ_CA_FILE"
+    shown = run_doctor(kit, 1, **dict.fromkeys(names, SECRET))
+    assert [shown.count(f"✘ {name} no vale") for name in names] == [1] * len(names)
+    assert "admite el usuario y la contraseña" in shown and "los ajustes valen" not in shown
+
+
 def test_a_node_without_statistics_is_not_said_to_watch_its_disk():
     just_started = {"name": "a", "running": True}
     [finding] = readiness.check_disk_monitors([just_started, {"name": "b", "running": False}])

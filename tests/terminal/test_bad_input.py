@@ -293,7 +293,7 @@ def test_an_invalid_name_or_address_exits_with_65_without_a_broker(offline_kit, 
 )
 def test_an_invalid_setting_of_the_environment_exits_with_78(offline_kit, name, value):
     """Many more values: tests/terminal/test_settings.py."""
-    assert_refused(offline_kit.call(SETUP, **{name: value}), 78, name)
+    assert_refused(offline_kit.call("email_consumer_simple.py", **{name: value}), 78, name)
     assert not offline_kit.state.exists()
 
 
@@ -340,7 +340,7 @@ def copy(tmp_path):
         (f"RABBITMQ_URL=amqp://g:{SECRET}/x@h".encode(), "RABBITMQ_URL"),
         ("QUEUE_TYPE=Qorum".encode("utf-16"), "QUEUE_TYPE='Qorum'"),
         (b"\xff\xfe\x00", ".env"),
-        (f"# bien\nnada {SECRET}".encode(), "La línea 2 de .env"),
+        (f"# bien\nRABBITMQ_PASSWORD {SECRET}".encode(), "La línea 2 de .env"),
         (f"RABBITMQ_URL='amqp://g:{SECRET}@h".encode(), "La línea 1"),
     ],
 )

@@ -1,5 +1,6 @@
 """The settings: where they come from, and which values are refused."""
 
+from dataclasses import replace
 from types import SimpleNamespace
 
 import pytest
@@ -135,7 +136,7 @@ def test_a_file_that_notepad_named_env_txt_is_pointed_out_and_not_read(folder, c
 
 
 def test_an_accent_in_a_code_page_is_an_error_that_names_its_line(folder):
-    (folder / ".env").write_bytes("# Año\n\n\nSTATE_DIR=año\n".encode("cp1252"))
+    (folder / ".env").write_bytes("# Año\n\n\nRABBITMQ_VHOST=año\n".encode("cp1252"))
     with pytest.raises(ConfigError, match=r"La línea 4 de \.env .*UTF-8"):
         config.load()
 
@@ -194,6 +195,9 @@ def test_a_misspelt_name_in_dotenv_gets_a_warning_with_the_one_it_resembles(
         b"SMTP_PORT=587",
         b"RABBITMQ_QUEUE=pedidos",
         b"DEBUG",
+        b"[base de datos]",
+        f"clave: {SECRET}".encode(),
+        b'OLD_STATE_DIR="a" b',
         f'API_KEY="{SECRET}" y algo'.encode(),
         f"export API_KEY='{SECRET}".encode(),
         "TIENDA=Año nuevo".encode("cp1252"),
@@ -204,6 +208,63 @@ def test_a_line_of_another_program_stops_nothing(folder, capsys, line):
     assert config.load().queue_type == "classic"
     warning = capsys.readouterr().err
     assert "no se usa" in warning and "Querías" not in warning and SECRET not in warning
+
+
+def test_all_the_lines_of_another_project_get_one_warning_with_the_hint(folder, capsys):
+    lines = [f"APP_{number}=x\nAPP_{number} y {SECRET}\n" for number in range(135)]
+    (folder / ".env").write_text("".join(lines) + "RETRY_DELAY=1\nQUEUE_TYPE=classic\n")
+    assert config.load().queue_type == config.load().queue_type == "classic"
+    assert capsys.readouterr().err == (
+        "Aviso: 271 líneas de .env no son ajustes del kit y no se usan: APP_0, la línea 2, APP_1 y"
+        " 268 más. ¿Querías escribir RETRY_DELAYS en lugar de RETRY_DELAY?\n"
+    )
+
+
+@pytest.mark.parametrize("line", ["RABBITMQ HOST=aula", "set QUEUE_TYPE=classic", "SMTP_URL: x"])
+def test_a_garbled_line_with_a_setting_is_not_taken_for_another_programs(folder, line):
+    (folder / ".env").write_text(line)
+    with pytest.raises(ConfigError, match=r"línea 1 de \.env"):
+        config.load()
+
+
+@pytest.mark.parametrize(
+    "line, attribute, words",
+    [
+        (b"SMTP_URL=localhost", "smtp_url", "SMTP_URL no vale"),
+        (b"SMTP_FROM=ana", "smtp_from", "SMTP_FROM no vale"),
+        (b'SMTP_FROM="Ana" <a@b.c>', "smtp_from", "línea 1 de .env no se entiende"),
+        ("STATE_DIR=año".encode("cp1252"), "state_dir", "línea 1 de .env .*UTF-8"),
+        (b"EVENT_FORMAT=plano", "event_format", "EVENT_FORMAT no vale"),
+        (b"RABBITMQ_MANAGEMENT_URL=h", "management_url", "RABBITMQ_MANAGEMENT_URL no vale"),
+    ],
+)
+def test_a_wrong_setting_stops_only_who_reads_it(folder, capsys, line, attribute, words):
+    (folder / ".env").write_bytes(line)
+    settings = replace(config.load(), queue_type="classic")
+    assert capsys.readouterr().err == ""
+    with pytest.raises(ConfigError, match=words) as raised:
+        getattr(settings, attribute)
+    assert settings.problems() == [str(raised.value)]
+    assert getattr(replace(settings, **{attribute: "mended"}), attribute) == "mended"
+
+
+def test_a_flag_takes_precedence_over_a_line_that_cannot_be_read(folder):
+    (folder / ".env").write_text('SMTP_FROM="Ana" <a@b.c>')
+    assert config.load({"SMTP_FROM": "e@b.c"}).smtp_from == "e@b.c"
+
+
+@pytest.mark.parametrize("tls", ["RABBITMQ_URL=amqps://h", "RABBITMQ_MANAGEMENT_URL=https://h"])
+def test_a_wrong_ca_file_matters_only_with_tls(folder, tls):
+    (folder / ".env").write_text("RABBITMQ_CA_FILE=none.pem")
+    assert config.load().ca_file is None and "RABBITMQ_CA_FILE" in config.load().problems()[0]
+    (folder / ".env").write_text(f"RABBITMQ_CA_FILE=none.pem\n{tls}")
+    with pytest.raises(ConfigError, match="RABBITMQ_CA_FILE no vale"):
+        config.load()
+
+
+@pytest.mark.parametrize("url", ["http://api", "http://h/api/mq", "http://h/miapi"])
+def test_api_is_removed_only_as_the_end_of_the_path(url):
+    assert config.load({"RABBITMQ_MANAGEMENT_URL": url}).management_url == url
 
 
 def test_an_open_quote_of_another_program_does_not_hide_a_setting(folder):
@@ -460,7 +521,14 @@ SETTINGS = [
         for address in (
             "ana",
             "@eco.com",
-            "Ana <a@b.c>",
+            "Ana",
+            "Ana <>",
+            "Ana a@b.c",
+            "Ana <a@b.c",
+            "Ana <a@b.c> y más",
+            "Ana <a@b.c>, Eva <e@b.c>",
+            "Ana\r\nBcc: x@y <a@b.c>",
+            "Ana <ñ@b.c>",
             "a@b@c",
             "a b@c",
             "ana@eco.com\r\nBcc: x@y",
@@ -563,6 +631,8 @@ def test_a_setting_in_another_encoding_does_not_vanish_into_a_comment(folder, fi
         ("RETRY_DELAYS", "5,30,120", ["5;30;120", "5 30 120", "[5, 30, 120]", "5,30,120,"]),
         ("RETRY_DELAYS", "0.5,30,120", ["500ms,30s,2m", "0.5 s 30 S 2 min"]),
         ("RABBITMQ_MANAGEMENT_URL", "http://h:15672", ["http://h:15672/#/queues"]),
+        ("RABBITMQ_MANAGEMENT_URL", "http://h:1", ["http://h:1/api", "http://h:1/api/"]),
+        ("RABBITMQ_MANAGEMENT_URL", "http://h/mq", ["http://h/mq/api", "http://h/mq/api/overview"]),
     ],
 )
 def test_another_spelling_of_a_value_means_the_same(folder, name, usual, others):

@@ -1,14 +1,17 @@
 """Text files as people save them, and `.env` as three programs read it."""
 
 import json
+import os
 import subprocess
+from pathlib import Path
 
 import pytest
 from dotenv import dotenv_values
 
 from terminal import config
-from terminal.text_files import UnreadableText, read_text, require_readable
-from tools.system import dotenv_file, shell
+from terminal.text_files import MAX_BYTES, FileTooLarge, UnreadableText, read_text, require_readable
+from tools.classroom import roster
+from tools.system import dotenv_file, own_files, shell
 
 pytestmark = pytest.mark.windows(reason="editors and shells of Windows write other encodings")
 TEXT = "Íñigo\n王伟 李娜 上官 😊\n\nfin"
@@ -106,3 +109,28 @@ def test_docker_compose_itself_reads_those_lines_and_passwords_alike(file, read_
     for password in PASSWORDS:
         dotenv_file.write(file, {"A": password})
         assert read_by_compose() == password
+
+
+def test_a_file_may_be_as_large_as_the_limit_and_no_larger(file):
+    file.write_text("12345")
+    assert read_text(file, max_bytes=5) == "12345"
+    with pytest.raises(FileTooLarge):
+        read_text(file, max_bytes=4)
+
+
+@pytest.mark.skipif(os.name == "nt", reason="Windows has no /dev/zero")
+def test_a_file_without_an_end_is_refused():
+    with pytest.raises(FileTooLarge):
+        read_text(Path("/dev/zero"))
+    with pytest.raises(config.ConfigError, match="RABBITMQ_CA_FILE no vale"):
+        config.load({"RABBITMQ_CA_FILE": "/dev/zero"})
+
+
+def test_a_huge_file_is_no_env_file_no_class_list_and_no_file_of_the_kit(file, tmp_path):
+    with file.open("wb") as stream:
+        stream.truncate(MAX_BYTES + 1)
+    with pytest.raises(config.ConfigError, match=r"\.env ocupa más de 1 MB"):
+        config.load()
+    with pytest.raises(roster.InvalidRoster, match="ocupa más de 10 MB"):
+        roster._read_roster_text(file)
+    assert not own_files.is_safe_to_overwrite(file, tmp_path, has_kit_format=lambda _: True)

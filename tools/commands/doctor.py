@@ -135,18 +135,24 @@ def settings() -> Iterator[Finding]:
     except config.KitError as problem:
         yield FAILED, str(problem)
         return
-    delays = ", ".join(f"{delay:g}" for delay in loaded.retry_delays)
-    yield (
-        OK,
-        (
-            f"los ajustes valen: espera entre reintentos de {delays} s,"
-            f" colas {loaded.queue_type}, estado en {loaded.state_dir}"
-        ),
-    )
-    yield from state_dir(loaded)
-    yield from ledgers(loaded)
-    yield from broker(loaded)
-    yield from mail_server(loaded)
+    problems = loaded.problems()
+    for sentence in problems:
+        yield FAILED, sentence
+    if not problems:
+        delays = ", ".join(f"{delay:g}" for delay in loaded.retry_delays)
+        yield (
+            OK,
+            (
+                f"los ajustes valen: espera entre reintentos de {delays} s,"
+                f" colas {loaded.queue_type}, estado en {loaded.state_dir}"
+            ),
+        )
+    for check in state_dir, ledgers, broker, mail_server:
+        try:
+            yield from check(loaded)
+        except config.ConfigError as problem:
+            if str(problem) not in problems:  # Otherwise the check needs a setting named above.
+                raise
 
 
 def state_dir(loaded: config.Settings) -> Iterator[Finding]:

@@ -166,9 +166,7 @@ def files() -> list[Path]:
 def read(file: Path) -> Lesson:
     """Parse a lesson file. Raises KitError if it cannot be read or is not valid."""
     try:
-        if file.stat().st_size > MAX_BYTES:
-            raise KitError(f"El archivo {file.name} ocupa más de 1 MB: no puede ser una lección.")
-        return _parse_lesson(file, require_readable(file, read_text(file)))
+        return _parse_lesson(file, require_readable(file, read_text(file, max_bytes=MAX_BYTES)))
     except OSError as error:
         raise KitError(f"No se puede leer {file.name}: {console.reason(error)}.") from None
     except UnreadableText as error:

@@ -11,6 +11,7 @@ from itertools import count
 from pathlib import Path
 
 from terminal import console
+from terminal.text_files import FileTooLarge, read_bytes
 
 DIGESTS_FOLDER = (
     "written"  # in a state folder: one file for each path, with the digest of its content
@@ -19,18 +20,22 @@ DIGESTS_FOLDER = (
 
 def record_digest(file: Path, state: Path) -> None:
     """Save the file's digest in the folder `state`, as proof that the kit wrote it."""
-    with suppress(OSError):  # the file is still useful; at worst, it is not replaced later
+    # Without a digest the file is still useful. At worst, it is not replaced later.
+    with suppress(OSError, FileTooLarge):
         entry = _digest_path(file, state)
         entry.parent.mkdir(parents=True, exist_ok=True)
-        entry.write_bytes(_sha256_digest(file.read_bytes()))
+        entry.write_bytes(_sha256_digest(read_bytes(file)))
 
 
 def is_safe_to_overwrite(file: Path, state: Path, has_kit_format: Callable[[bytes], bool]) -> bool:
     """Return whether the file is missing, empty, or as the kit wrote it. Raises OSError.
 
     Earlier releases recorded nothing, so a file without a record is judged by its format."""
-    if not file.exists() or not (content := file.read_bytes()):
-        return True
+    try:
+        if not file.exists() or not (content := read_bytes(file)):
+            return True
+    except FileTooLarge:  # The kit writes nothing of that size.
+        return False
     try:
         return _digest_path(file, state).read_bytes() == _sha256_digest(content)
     except OSError:
