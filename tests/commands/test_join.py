@@ -356,8 +356,8 @@ def test_a_setting_that_is_removed_stays_as_a_comment(laptop, caplog):
 
 
 @pytest.mark.not_on_windows("it has no modes, and a link needs a privilege")
-@pytest.mark.parametrize("mode", [None, 0o400, 0o600, 0o640])
-def test_a_linked_env_stays_a_link_with_its_mode_and_a_new_one_is_private(laptop, mode):
+@pytest.mark.parametrize("mode", [None, 0o400, 0o600, 0o640, 0o644])
+def test_a_linked_env_stays_a_link_and_is_private_whatever_its_mode_was(laptop, mode):
     file, target = laptop / ".env", laptop / "ajustes"
     file.symlink_to(target)
     if mode:
@@ -365,7 +365,7 @@ def test_a_linked_env_stays_a_link_with_its_mode_and_a_new_one_is_private(laptop
         target.chmod(mode)
     dotenv_file.write(file, {"RABBITMQ_URL": GOOD})
     assert file.is_symlink() and config.load().urls == (GOOD,)
-    assert target.stat().st_mode & 0o777 == (mode or 0o600)
+    assert target.stat().st_mode & 0o777 == 0o600
     assert sorted(laptop.iterdir()) == [file, target]
 
 

@@ -1,9 +1,10 @@
 """Read and write the files that commands keep between runs."""
 
 import os
+import stat
 import tempfile
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from terminal import console
@@ -19,19 +20,35 @@ def read_or_empty(file: Path) -> str:
 
 
 def write_private_file(file: Path, text: str) -> None:
-    """Atomically write a file that only its owner can read. Raises KitError."""
+    """Atomically write a file that only its owner can read. Raises KitError.
+
+    Every password that the kit stores is written here. The file and its missing folders are
+    private from their creation, so this needs no chmod, which some drives refuse. A link stays a
+    link."""
+    target = Path(os.path.realpath(file))
     try:
-        file.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-        handle, unfinished = tempfile.mkstemp(dir=file.parent)  # created with mode 0600
+        for folder in reversed(target.parents):  # parents=True would give the mode to the last only
+            if not folder.is_dir():
+                folder.mkdir(mode=0o700, exist_ok=True)
+        handle, unfinished = tempfile.mkstemp(prefix=f"{target.name}.", dir=target.parent)
         try:
             with open(handle, "w", encoding="utf-8") as opened:
                 opened.write(text)
-            os.replace(unfinished, file)
+            with suppress(OSError):  # Under sudo, the owner would be locked out of their file.
+                if hasattr(os, "chown"):
+                    os.chown(unfinished, target.stat().st_uid, -1)
+            os.replace(unfinished, target)
         except BaseException:
             os.unlink(unfinished)
             raise
     except OSError as error:
         raise KitError(f"No se puede escribir {file}: {console.reason(error)}.") from None
+
+
+def make_private(path: Path) -> None:
+    """Leave a file or a folder to its owner alone, if it exists and its drive allows that."""
+    with suppress(OSError):
+        path.chmod(path.stat().st_mode & stat.S_IRWXU)
 
 
 @contextmanager
