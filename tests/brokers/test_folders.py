@@ -141,13 +141,39 @@ def test_a_node_in_a_second_download_stops_and_is_said_not_to_watch_its_disk(fol
     assert "matado" not in run(kit, DOWN) and node.pid is None
 
 
+@pytest.mark.heavy(reason="it starts a node twice")
 @pytest.mark.only_on_rabbitmq("3.10", reason="RabbitMQ 4.3 keeps its messages there")
-def test_a_node_warns_of_a_folder_where_a_restart_would_lose_its_messages(folder, port):
-    kit = folder.rename(folder.with_name("kit[1]"))
+def test_a_node_in_a_folder_with_brackets_is_refused_and_has_its_messages_once_renamed(
+    folder, port, monkeypatch
+):
+    kit = folder.rename(folder.with_name("Clase [2027]"))
     node = Node(kit / ".state" / "broker", port, port + PORT_OFFSET)
-    assert "tiene corchetes o llaves" in run(kit, UP) and node.running
-    assert node_folder.breaks_restart(Path("kit{1}"), lambda: "3.13.7")
-    assert not node_folder.breaks_restart(kit, lambda: "4.3.6")
+    with monkeypatch.context() as earlier_release:
+        earlier_release.setattr(Node, "check_folder", lambda node: None)
+        node.start()
+    run(kit, PUBLISH)
+    run(kit, DOWN)
+    before = stored_in(kit)
+    for line, code in (f"{UP} --yes", 69), (DOCTOR, 1):
+        assert "quita esos signos" in " ".join(run(kit, line, code).split())
+    assert not node.running and stored_in(kit) == before
+
+    renamed = kit.rename(kit.with_name("Año 2027"))
+    run(renamed, UP)
+    assert "ana@eco.com" in run(renamed, CONSUME) and not kit.exists()
+
+
+@pytest.mark.only_on_rabbitmq("3.10", reason="RabbitMQ 4.3 keeps its messages there")
+def test_a_temporary_node_is_refused_there_too_and_leaves_nothing(server, tmp_path):
+    with pytest.raises(NodeError, match="TMPDIR"), new_node(tmp_path / "temp{1}"):
+        pytest.fail("the node started")
+    assert not list(tmp_path.iterdir())
+
+
+@pytest.mark.parametrize("name", ["kit[1]", "kit{1}", "kit\\1"])
+def test_only_rabbitmq_3_takes_a_path_for_a_pattern(name):
+    assert node_folder.breaks_restart(Path(name), lambda: "3.13.7")
+    assert not node_folder.breaks_restart(Path(name), lambda: "4.3.6")
 
 
 @pytest.mark.heavy("3.10", "3.13", reason="it starts a node of each version")

@@ -35,11 +35,13 @@ from tools.brokers.node_folder import (
     breaks_restart,
     erlang_cookie_folder,
     find_previous_location,
+    has_wildcard_syntax,
     runtime_folder,
+    update_stored_paths,
 )
 from tools.brokers.probes import answers_amqp
 from tools.system import processes
-from tools.system.files import read_or_empty
+from tools.system.files import make_private, read_or_empty, write_private_file
 from tools.system.ports import can_connect, free_port, is_free
 from tools.system.shell import command_line
 from tools.system.wait import wait_until
@@ -136,8 +138,7 @@ class Node:
             }
         if "inner" not in saved:  # a new node, or one of an early release
             saved["inner"] = free_port()
-            self.folder.mkdir(parents=True, exist_ok=True)
-            ports_file.write_text(json.dumps(saved), encoding="utf-8")
+            write_private_file(ports_file, json.dumps(saved))
         self._ports = saved
         self.port: int = saved["port"]
         self.inner_port: int = saved["inner"]  # it listens here after release_port()
@@ -206,6 +207,9 @@ class Node:
 
         Raises NodeError, PortTaken, OldData or MovedData.
         """
+        # After a copy, others may be able to read these. Erlang would then reject the cookie.
+        for path in self.folder, self.folder / "ports.json", self.folder / ".erlang.cookie":
+            make_private(path)
         if self.running:
             self.thaw()
         else:
@@ -234,12 +238,28 @@ class Node:
         return has_answered
 
     def check_folder(self) -> None:
-        """Raise MovedData if this stopped node would use the data of another folder."""
-        if former := find_previous_location(self.folder):
+        """Raise MovedData if this stopped node would use the data of another folder.
+
+        Raise NodeError if it would lose messages in this one."""
+        former = find_previous_location(self.folder)
+        if former and not has_wildcard_syntax(former):  # It cannot go back to such a path.
             raise MovedData(
                 f"Los datos del broker se crearon en {former}, y esta versión de RabbitMQ solo los"
                 " lee allí. Para conservar sus mensajes, usa la carpeta original del kit, o"
                 " devuélvele a esta su nombre y su lugar de antes."
+            )
+        if breaks_restart(self.folder, self._ask_version):
+            advice = (
+                "quita esos signos del nombre de la carpeta, o mueve el kit a otra ruta, y repite"
+                " el comando (el broker conserva lo que tenga guardado)"
+                if self.folder.is_relative_to(ROOT)
+                else "pon en la variable de entorno TMPDIR una carpeta sin esos signos, y repite"
+                " el comando"
+            )
+            raise NodeError(
+                "El broker no se arranca, porque RabbitMQ 3 pierde mensajes en una ruta con"
+                f" corchetes, llaves o una barra invertida en un nombre, como {self.folder}:"
+                f" {advice}."
             )
 
     def check_ports(self) -> None:
@@ -317,7 +337,7 @@ class Node:
             return run_ctl([program], args, self._environment(), timeout=timeout)
         with tempfile.TemporaryDirectory(dir=self.folder) as private:
             file = Path(private, "input.json")
-            file.write_text(text, encoding="utf-8")
+            write_private_file(file, text)
             return self.ctl(*args, str(file), timeout=timeout)
 
     def log(self) -> str:
@@ -406,15 +426,8 @@ class Node:
     def _spawn(self) -> subprocess.Popen:
         server = _server()
         is_kept = self.folder == LOCAL_NODE.resolve()
-        with suppress(OSError):  # Erlang rejects a cookie that others can read, as after a copy
-            (self.folder / ".erlang.cookie").chmod(0o600)
-        if breaks_restart(self.folder, self._ask_version):
-            console.print_line(
-                f"La ruta {self.folder} tiene corchetes o llaves, y con ellos RabbitMQ 3 puede"
-                " perder los mensajes de sus colas quorum al reiniciarse, o no volver a arrancar:"
-                " descarga el kit de nuevo en una ruta sin ellos.",
-                "warn",
-            )
+        if find_previous_location(self.folder):  # one that check_folder() has let pass
+            update_stored_paths(self.folder)
         self._write_configuration()
         self._log_offset = len(self.log())
         processes.raise_open_file_limit(MAX_OPEN_FILES)  # the node inherits it
@@ -434,9 +447,8 @@ class Node:
         (self.folder / "pid").write_text(str(process.pid), encoding="utf-8")
         if is_kept:  # With these copies, stray_node() finds the node after its folder is deleted.
             runtime = runtime_folder(self.folder)
-            runtime.mkdir(mode=0o700, exist_ok=True)
             for name in "ports.json", "pid":
-                shutil.copyfile(self.folder / name, runtime / name)
+                write_private_file(runtime / name, read_or_empty(self.folder / name))
             # `broker down` may stop it from outside, and takes a zombie for alive without /proc.
             threading.Thread(target=process.wait, daemon=True).start()
         return process
@@ -464,7 +476,7 @@ class Node:
         if breaks_disk_monitor(self.folder, self._ask_version):
             advanced["disk_monitor_failure_retries"] = "0"  # The monitor then never starts.
         terms = ", ".join(f"{{{name}, {value}}}" for name, value in advanced.items())
-        (self.folder / "advanced.config").write_text(f"[{{rabbit, [{terms}]}}].\n", "utf-8")
+        write_private_file(self.folder / "advanced.config", f"[{{rabbit, [{terms}]}}].\n")
         if not WINDOWS:
             self._resolver_file.write_text(_resolver_configuration(), encoding="utf-8")
 

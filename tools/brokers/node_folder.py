@@ -16,10 +16,11 @@ from terminal.config import KitError
 
 GROUP_AND_OTHER_BITS = 0o077
 # Erlang writes a path as text or, if it has unusual characters, as a list of their numbers.
-DATA_DIR_PATTERN = re.compile(r'\bdata_dir =>\s*(?:"(.+)"|\[([\d,\s]+)\])')
+DATA_DIR_PATTERN = re.compile(r'(?<=data_dir =>)\s*(?:"(.+)"|\[([\d,\s]+)\])')
 SHELL_SYNTAX = re.compile(r"""[\n'"`$&;<>|()\\]| #""")
 UNQUOTED_VERSIONS = "3.9.", "3.10."
-WILDCARD_SYNTAX = re.compile(r"[\[{]")
+WILDCARD_SYNTAX = re.compile(r"[\[{\\]")
+QUEUE_CONFIGURATIONS = "data/*/quorum/*/*/config"
 
 
 def runtime_folder(folder: Path) -> Path:
@@ -66,7 +67,11 @@ def breaks_disk_monitor(folder: Path, ask_version: Callable[[], str]) -> bool:
 
 def breaks_restart(folder: Path, ask_version: Callable[[], str]) -> bool:
     """Return whether RabbitMQ would not find its data at a restart (docs/facts.md, broker 54)."""
-    return bool(WILDCARD_SYNTAX.search(str(folder))) and ask_version().startswith("3.")
+    return has_wildcard_syntax(folder) and ask_version().startswith("3.")
+
+
+def has_wildcard_syntax(folder: Path) -> bool:
+    return bool(WILDCARD_SYNTAX.search(folder.as_posix()))
 
 
 def find_previous_location(folder: Path) -> Path | None:
@@ -75,12 +80,22 @@ def find_previous_location(folder: Path) -> Path | None:
     They would look for their messages there: on an old RabbitMQ, each quorum queue stores
     its absolute path (docs/facts.md, broker 50).
     """
-    for file in folder.glob("data/*/quorum/*/*/config"):
+    for file in folder.glob(QUEUE_CONFIGURATIONS):
         if match := DATA_DIR_PATTERN.search(file.read_text(encoding="latin-1")):
             former = Path(_decode_erlang_path(*match.groups())).parents[3]
             if not (os.path.exists(former) and former.samefile(folder)):
                 return former
     return None
+
+
+def update_stored_paths(folder: Path) -> None:
+    """Make the quorum queues of a stopped node look for their messages in this folder."""
+    for file in folder.glob(QUEUE_CONFIGURATIONS):
+        path = str([ord(letter) for letter in file.parents[1].as_posix()])
+        text = DATA_DIR_PATTERN.sub(path, file.read_bytes().decode("latin-1"))
+        draft = file.with_suffix(".new")
+        draft.write_bytes(text.encode("latin-1"))
+        draft.replace(file)
 
 
 def _decode_erlang_path(text: str | None, numbers: str) -> str:

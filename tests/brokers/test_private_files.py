@@ -1,0 +1,82 @@
+"""Only its owner can read a file in which the kit writes a password, or a folder made for one."""
+
+import os
+from pathlib import Path
+
+import pytest
+
+from terminal import config
+from tools.brokers import node as nodes
+from tools.brokers.node_folder import runtime_folder
+from tools.system import dotenv_file
+from tools.system.files import write_private_file
+
+pytestmark = pytest.mark.not_on_windows("it has no modes")
+PASSWORD = {"RABBITMQ_PASSWORD": "luna7"}
+
+
+@pytest.fixture(autouse=True)
+def open_umask():
+    before = os.umask(0)
+    yield
+    os.umask(before)
+
+
+@pytest.fixture
+def dotenv(tmp_path, monkeypatch):
+    monkeypatch.setattr(config, "ROOT", tmp_path)
+    (tmp_path / ".env").write_text("RETRY_DELAYS=1\n")
+    return tmp_path / ".env"
+
+
+def open_to_others(*paths: Path) -> list[Path]:
+    return [path for path in paths if path.stat().st_mode & 0o077]
+
+
+def test_each_missing_folder_is_private_and_one_that_existed_keeps_its_mode(tmp_path):
+    kit = tmp_path / "kit"
+    kit.mkdir()
+    write_private_file(kit / ".state" / "classroom" / "class.json", "luna7")
+    assert open_to_others(kit, *kit.rglob("*")) == [kit]
+
+
+def test_env_is_private_from_the_start_and_so_needs_no_chmod(dotenv, monkeypatch):
+    def refuse(*_, **__):
+        raise PermissionError
+
+    for name in "chmod", "fchmod", "chown":
+        monkeypatch.setattr(os, name, refuse)
+    assert dotenv_file.write(dotenv, PASSWORD)
+    assert not dotenv_file.write(dotenv, PASSWORD)
+    assert dotenv.read_text() == "RETRY_DELAYS=1\nRABBITMQ_PASSWORD=luna7\n"
+    assert list(dotenv.parent.iterdir()) == [dotenv] and not open_to_others(dotenv)
+
+
+def test_an_env_that_already_has_the_password_becomes_private_too(dotenv):
+    dotenv.write_text("RABBITMQ_PASSWORD=luna7\n")
+    assert not dotenv_file.write(dotenv, PASSWORD)
+    assert not open_to_others(dotenv)
+
+
+def test_under_sudo_env_keeps_its_owner(dotenv):
+    if os.geteuid() != 0:
+        pytest.skip("it needs root")
+    os.chown(dotenv, 12345, -1)
+    dotenv_file.write(dotenv, PASSWORD)
+    assert dotenv.stat().st_uid == 12345
+
+
+@pytest.mark.slow
+@pytest.mark.heavy(reason="it starts a node")
+def test_the_files_of_a_node_are_private_even_if_they_were_not(server, tmp_path, monkeypatch):
+    folder = tmp_path / ".state" / "broker"
+    monkeypatch.setattr(nodes, "LOCAL_NODE", folder)
+    files = folder / "ports.json", folder / "advanced.config"
+    with nodes.Node(folder, password="luna7") as node:
+        assert not open_to_others(folder.parent, folder, files[0])
+        files[1].touch()
+        for path in folder, *files:
+            path.chmod(0o755)
+        node.start()
+        runtime = runtime_folder(folder)
+        assert not open_to_others(folder, *files, runtime, runtime / "ports.json")
