@@ -7,8 +7,8 @@ name: ecomarket-cluster
 x-nodo: &nodo
   image: rabbitmq:4.3-management
   environment:
-    RABBITMQ_DEFAULT_USER: ${RABBITMQ_USER:-guest}
-    RABBITMQ_DEFAULT_PASS: ${RABBITMQ_PASSWORD:-guest}
+    KIT_USER: ${RABBITMQ_USER:-guest}
+    KIT_PASSWORD: ${RABBITMQ_PASSWORD:-guest}
     # guest entra también desde fuera del contenedor: de ahí llegan los scripts. Lo que cuenta la página de
     # gestión, y setup_queues.py con ella, tiene un segundo como mucho, en vez de cinco.
     # Se permiten las colas que no son durables.
@@ -33,6 +33,19 @@ x-nodo: &nodo
     retries: 12
     start_period: 30s
   restart: unless-stopped
+  # Compose convierte cada $$ en un $.
+  command:
+    - bash
+    - -c
+    - |
+      # RabbitMQ lee RABBITMQ_DEFAULT_PASS como Latin-1, así que recibe la cuenta byte a byte, en un archivo que el
+      # script de entrada de la imagen pone a su nombre (docs/facts.md, broker 56).
+      bytes() { printf %s "$$1" | od -An -v -tu1 | xargs | tr ' ' ,; }
+      (umask 077; echo "[{rabbit, [{default_user, <<$$(bytes "$$KIT_USER")>>},
+        {default_pass, <<$$(bytes "$$KIT_PASSWORD")>>}]}]." >~/cuenta.config) || exit
+      export RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS="$$RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS -config $$HOME/cuenta.config"
+      unset KIT_USER KIT_PASSWORD
+      exec docker-entrypoint.sh rabbitmq-server
 
 services:
   rabbitmq1:

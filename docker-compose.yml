@@ -8,8 +8,8 @@ services:
     # El nodo guarda sus datos bajo el nombre de host: con otro nombre no los encontraría.
     hostname: rabbitmq
     environment:
-      RABBITMQ_DEFAULT_USER: ${RABBITMQ_USER:-guest}
-      RABBITMQ_DEFAULT_PASS: ${RABBITMQ_PASSWORD:-guest}
+      KIT_USER: ${RABBITMQ_USER:-guest}
+      KIT_PASSWORD: ${RABBITMQ_PASSWORD:-guest}
       # guest entra también desde fuera del contenedor: de ahí llegan los scripts. Las cifras de la página de
       # gestión se renuevan cada segundo, en vez de cada cinco. Se permiten las colas que no son durables.
       RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS: >-
@@ -40,6 +40,13 @@ services:
       - bash
       - -c
       - |
+        # RabbitMQ lee RABBITMQ_DEFAULT_PASS como Latin-1, así que recibe la cuenta byte a byte, en un archivo que el
+        # script de entrada de la imagen pone a su nombre (docs/facts.md, broker 56).
+        bytes() { printf %s "$$1" | od -An -v -tu1 | xargs | tr ' ' ,; }
+        (umask 077; echo "[{rabbit, [{default_user, <<$$(bytes "$$KIT_USER")>>},
+          {default_pass, <<$$(bytes "$$KIT_PASSWORD")>>}]}]." >~/cuenta.config) || exit
+        export RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS="$$RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS -config $$HOME/cuenta.config"
+        unset KIT_USER KIT_PASSWORD
         # rabbitmqctl sale con código 65 si la contraseña es otra. Cualquier otro fallo termina este intento.
         acepta() {
           rabbitmqctl authenticate_user "$$1" "$$2" &>/dev/null
@@ -81,7 +88,7 @@ services:
         }
         rm -f /tmp/cuentas-listas
         # Cada intento va entre paréntesis, así que exit termina solo ese intento.
-        until test -e /tmp/cuentas-listas; do (preparar_cuentas) || sleep 2; done &
+        until test -e /tmp/cuentas-listas; do (umask 077; preparar_cuentas) || sleep 2; done &
         exec docker-entrypoint.sh rabbitmq-server
 
   # Los consumidores y el servicio de usuarios, hechos con el Dockerfile. Los demás copian lo que tiene el primero.
@@ -96,6 +103,8 @@ services:
       RETRY_DELAYS: ${RETRY_DELAYS:-}
       QUEUE_TYPE: ${QUEUE_TYPE:-}
       EVENT_FORMAT: ${EVENT_FORMAT:-}
+      # La zona horaria, como America/Mexico_City: decide en qué día cuenta un evento. Sin ella, es UTC.
+      TZ: ${TZ:-}
     volumes:
       - state:/state
     depends_on:

@@ -177,3 +177,7 @@ def test_the_health_check_of_the_compose_files_fails_during_an_alarm(fresh_node,
         wait_until(lambda: not is_healthy(), "a health check that fails", timeout=60)
     finally:
         node.ctl("set_disk_free_limit", "50MB")
+
+
+def test_the_kits_services_get_the_time_zone_if_there_is_one():
+    assert value_in("docker-compose.yml", "TZ") == "${TZ:-}"
