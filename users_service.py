@@ -26,6 +26,7 @@ from terminal.ownership import check_queues
 TABLES = """
 CREATE TABLE IF NOT EXISTS users
     (user_id TEXT PRIMARY KEY, nombre TEXT NOT NULL, email TEXT NOT NULL);
+CREATE INDEX IF NOT EXISTS users_by_email ON users (email COLLATE NOCASE);
 CREATE TABLE IF NOT EXISTS outbox
     (event_id TEXT PRIMARY KEY, body BLOB NOT NULL);
 """
@@ -40,6 +41,10 @@ def register(database: Database, event: events.Event,
         db.execute("INSERT INTO outbox VALUES (?, ?)",
                    (event.id, events.encode(event)))
         idempotency.store_key(db, request, event)  # raises if it is repeated
+        # Asked after the INSERT, which takes the lock: no request can race it.
+        if db.execute("SELECT 1 FROM users WHERE email = ? COLLATE NOCASE AND"
+                      " user_id != ?", (event.email, event.user_id)).fetchone():
+            raise web.Refusal(409, signups.already_registered(event.email))
         waiting = database.count("outbox")
     signups.print_stored(event, waiting)
 

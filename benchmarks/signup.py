@@ -18,6 +18,7 @@ from functools import partial
 from itertools import product
 from typing import Any
 from urllib.request import ProxyHandler, build_opener
+from uuid import uuid4
 
 from terminal import cli
 from benchmarks import report
@@ -36,7 +37,7 @@ LATENCY_RATE = 20  # requests a second
 # The measurement of the latency ends at the first of these two limits.
 LATENCY_REQUESTS = 60
 LATENCY_S = 3
-BODY = b'{"nombre": "Juan", "email": "juan@eco.com"}'
+BODY = b'{"nombre": "Juan", "email": "juan.%s@eco.example"}'  # An address registers only once.
 HEAD = (
     b"POST /users HTTP/1.1\r\nHost: localhost\r\n"
     b"Content-Type: application/json\r\nContent-Length: %d\r\n\r\n"
@@ -50,8 +51,9 @@ class Service:
 
     def post(self, _: object = None) -> int:
         """Return the status code. A bare socket leaves the CPU to the service."""
+        body = BODY % uuid4().hex.encode()
         with socket.create_connection(("127.0.0.1", self.port), TIMEOUT_S) as client:
-            client.sendall(HEAD % len(BODY) + BODY)
+            client.sendall(HEAD % len(body) + body)
             with client.makefile("rb") as answer:
                 _version, status, _rest = answer.read().split(maxsplit=2)
         return int(status)

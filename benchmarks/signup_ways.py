@@ -18,6 +18,7 @@ from ecomarket.database import Database
 from users_service import TABLES, parsed, report
 
 CONFIRM_TIMEOUT_S = 5
+SAME_ADDRESS = "SELECT 1 FROM users WHERE email = ? COLLATE NOCASE AND user_id != ?"
 Publish = Callable[[events.Event], None]
 
 
@@ -54,6 +55,8 @@ def main() -> None:
         with database.transaction() as db:
             user = event.user_id, event.nombre, event.email
             db.execute("INSERT INTO users VALUES (?, ?, ?)", user)
+            if db.execute(SAME_ADDRESS, (event.email, event.user_id)).fetchone():
+                raise web.Refusal(409, signups.already_registered(event.email))
         signups.print_stored(event, 0)
         try:
             publish(event)

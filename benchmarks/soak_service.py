@@ -7,6 +7,7 @@ from contextlib import closing
 from pathlib import Path
 from typing import Any
 from urllib.request import ProxyHandler, Request, build_opener
+from uuid import uuid4
 
 from ecomarket import events
 from tests.support.running import Running
@@ -31,7 +32,8 @@ class Service:
         return can_connect("127.0.0.1", self._port)
 
     def register(self) -> None:
-        self.accepted.append(self._request("/users", json.dumps(USER).encode())["event_id"])
+        user = USER | {"email": f"juan.{uuid4().hex}@eco.example"}  # An address registers once.
+        self.accepted.append(self._request("/users", json.dumps(user).encode())["event_id"])
 
     def waiting(self) -> int:
         return self._request("/health")["waiting"]

@@ -1,4 +1,4 @@
-"""What users_service.py prints. A line that cannot be printed does not undo what is stored."""
+"""What users_service.py says. A line that cannot be printed does not undo what is stored."""
 
 from contextlib import suppress
 
@@ -34,6 +34,10 @@ def print_stored(event: Event, waiting: int) -> None:
 def print_repeated(event_id: str) -> None:
     line = f"petición repetida: no se guarda otro usuario · id {console.short(event_id)}"
     console.print_notice(f"{console.clock()} {line}")
+
+
+def already_registered(email: str) -> str:
+    return f"Ya hay un usuario con el correo {email}: para registrar a otro, usa otro correo."
 
 
 def print_confirmed(event_ids: list[str]) -> None:

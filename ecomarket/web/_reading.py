@@ -20,7 +20,7 @@ _TOO_LARGE = f"El cuerpo tiene más de {MAX_BODY_BYTES // 1000} kB: envía solo 
 _INCOMPLETE = "El cuerpo no llegó entero: revisa su Content-Length y envíalo otra vez."
 _BAD_CHUNKS = "Los trozos (chunks) del cuerpo están mal formados o cortados: envíalo otra vez."
 _NO_HOST = "Una petición de HTTP/1.1 lleva una cabecera Host, y solo una: corrígela."
-_EMPTY_KEY = "Idempotency-Key está vacía, así que no evita un segundo usuario: dale un valor."
+_EMPTY_KEY = "Idempotency-Key está vacía, así que no sirve para repetir la petición: dale un valor."
 
 
 def parse_request_path(target: str) -> str:

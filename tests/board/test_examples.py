@@ -28,6 +28,19 @@ def test_a_service_that_dies_does_not_make_its_outbox_look_empty(kit):
         scripts.stop_all()
 
 
+def test_a_step_that_is_repeated_registers_another_user_of_the_same_name(kit):
+    scripts = Desk(kit).scripts
+    scripts.environment.update(RABBITMQ_URL="amqp://guest:guest@127.0.0.1:1/%2F")
+    examples = ExampleRunner(scripts, is_consuming=lambda pid: False)
+    names = ["Luis", "Luis", "Luís", "Luis 2"]
+    try:
+        for nombre in names:
+            examples.handlers["register"]({"nombre": nombre})
+        assert examples.read_outbox() == {"users": 4, "waiting": names}
+    finally:
+        scripts.stop_all()
+
+
 def test_a_subscriber_that_is_alive_but_not_subscribed_is_not_called_running(kit, monkeypatch):
     monkeypatch.setattr(examples_module, "START_TIMEOUT_S", 2)
     scripts = Desk(kit).scripts

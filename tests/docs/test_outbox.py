@@ -23,6 +23,7 @@ from tests.support.kit import Kit
 from tests.support.orders import start
 from tests.support.paths import ROOT
 from tests.support.running import Running
+from tests.support.signups import JSON, new_address, request
 from tests.support.waiting import WAIT_S, wait_until
 from tools.system.ports import free_port
 
@@ -40,11 +41,10 @@ class Clients:
         self.registered: list[str] = []  # the users that got a 201
 
     def register_until_done(self) -> None:
-        body, headers = '{"email": "ana@eco.com"}', {"Content-Type": "application/json"}
         while not self.done.wait(PAUSE_S):
             http = HTTPConnection("127.0.0.1", self.port, timeout=WAIT_S)
             with closing(http), suppress(OSError, HTTPException, ValueError):  # its worker died
-                http.request("POST", "/users", body, headers)
+                http.request("POST", "/users", json.dumps({"email": new_address()}), JSON)
                 answer = http.getresponse()
                 if answer.status == 201:
                     self.registered.append(json.load(answer)["user_id"])
@@ -91,6 +91,9 @@ def run_under_kills(
     sender = start_sender()
     with serving(web, port) as clients:
         wait_until(lambda: len(WORKER.findall(web.text())) == 2, "two workers", web.text)
+        clients.wait_for_more(web)
+        for email, status in ("ana@eco.com", 201), ("Ana@eco.com", 409):
+            assert request(port, "POST", "/users", json.dumps({"email": email}))[0] == status
         for worker in WORKER.findall(web.text()):
             clients.wait_for_more(web)
             os.kill(int(worker), signal.SIGKILL)

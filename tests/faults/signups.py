@@ -12,12 +12,17 @@ import time
 from contextlib import suppress
 from http.client import HTTPConnection
 from pathlib import Path
+from uuid import uuid4
 
 import users_service
 from terminal import cli
 from tools.system.ports import free_port
 
-REQUESTS = {"name": "Íñigo", "email": "ana@eco.com"}, {"email": "ana"}, {"email": "eva@eco.com"}
+
+def make_requests():
+    """Return two new users, a wrong address, and an address that is registered by then."""
+    ana, eva = (f"{uuid4().hex}@eco.example" for _ in range(2))
+    return {"name": "Íñigo", "email": ana}, {"email": "ana"}, {"email": eva}, {"email": ana}
 
 
 def ask(port, method, path, fields=None):
@@ -31,7 +36,7 @@ def ask(port, method, path, fields=None):
 
 
 def use(port, has_broker):
-    for fields in REQUESTS:
+    for fields in make_requests():
         if user_id := ask(port, "POST", "/users", fields).get("user_id"):
             with Path(os.environ["STATE_DIR"], "registered.txt").open("a") as file:
                 file.write(f"{user_id}\n")

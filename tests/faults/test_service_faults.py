@@ -10,7 +10,14 @@ import pytest
 
 from ecomarket import CONSUMERS
 from tests.faults import account
-from tests.support.signups import JUAN, column, request, start_service, stored_users, waiting_events
+from tests.support.signups import (
+    column,
+    new_user,
+    request,
+    start_service,
+    stored_users,
+    waiting_events,
+)
 from tests.support.waiting import wait_until
 from tools.system.ports import free_port
 
@@ -25,7 +32,7 @@ def test_each_stored_user_has_one_effect_though_the_service_and_the_broker_are_k
     def register_until_done() -> None:
         while not done.wait(PAUSE_S):
             with suppress(OSError, HTTPException, ValueError):  # the service is dead
-                answers.append(request(port, "POST", "/users", json.dumps(JUAN)))
+                answers.append(request(port, "POST", "/users", json.dumps(new_user())))
 
     def killed_at_work(service, words: str):
         service.wait_for(words, count=len(service.wait_for(words)) + 15)

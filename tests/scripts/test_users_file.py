@@ -15,6 +15,7 @@ from tests.support.refusals import assert_refused
 from tests.support.signups import (
     JUAN,
     SERVICE,
+    new_address,
     register,
     request,
     start_service,
@@ -203,7 +204,7 @@ def test_the_counts_follow_the_service_a_rollback_and_another_program(database, 
         assert users_service.report(database) == {"users": users, "waiting": waiting}
 
     assert_counts(0, 0)
-    created = [events.user_created("Ana", "ana@eco.com") for _ in range(3)]
+    created = [events.user_created("Ana", new_address()) for _ in range(3)]
     for event in created:
         users_service.register(database, event)
     users_service.delete_confirmed(database, [created[0].id, "no such id"])
@@ -217,7 +218,7 @@ def test_the_counts_follow_the_service_a_rollback_and_another_program(database, 
         assert_counts(4, 2)
         other.executescript(f"DROP TABLE outbox; {users_service.TABLES}")
     for waiting in 1, 2:
-        users_service.register(database, events.user_created("Ana", "ana@eco.com"))
+        users_service.register(database, events.user_created("Ana", new_address()))
         assert_counts(4 + waiting, waiting)
 
 
@@ -228,12 +229,28 @@ def test_neither_a_request_nor_a_report_counts_a_table_again(database):
     with database:
         for users in range(3):
             assert users_service.report(database) == {"users": users, "waiting": users}
-            users_service.register(database, events.user_created("Ana", "ana@eco.com"))
+            users_service.register(database, events.user_created("Ana", new_address()))
     assert sum("count(*)" in statement for statement in statements) == len(["users", "outbox"])
 
 
+def test_a_request_takes_sqlite_as_many_steps_with_many_users_as_with_few(database):
+    def count_steps() -> int:
+        steps = []
+        with database.transaction() as db:
+            db.set_progress_handler(lambda: steps.append(1), 1)
+        users_service.register(database, events.user_created("Ana", new_address()))
+        return len(steps)
+
+    count_steps()  # The first request counts the outbox.
+    with_few = count_steps()
+    with database.transaction() as db:
+        for _ in range(2000):
+            db.execute(ADD_USER)
+    assert count_steps() < 2 * with_few
+
+
 def test_a_trigger_that_updates_its_own_table_runs_once_and_the_counts_hold(database):
-    users_service.register(database, events.user_created("Ana", "ana@eco.com"))
+    users_service.register(database, events.user_created("Ana", new_address()))
     assert users_service.report(database) == {"users": 1, "waiting": 1}
     with database.transaction() as db:
         stamp = "UPDATE users SET nombre = nombre || '*'"

@@ -18,6 +18,8 @@ from tests.support.signups import (
     JUAN,
     SERVICE,
     column,
+    new_address,
+    new_user,
     register,
     request,
     start_service,
@@ -33,7 +35,6 @@ pytestmark = [
     pytest.mark.windows(reason="Windows binds and resets sockets in its own way"),
 ]
 QUEUE = "loyalty_queue"
-ACCENTS = '{"nombre": "Íñigo Peña", "email": "ana@eco.com"}'
 POST = b"POST /users HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\n"
 
 
@@ -50,6 +51,11 @@ def shared(tmp_path_factory):
 def offline(tmp_path):
     with closing(without_broker(tmp_path)) as kit:
         yield kit
+
+
+@pytest.fixture
+def accents():
+    return json.dumps(new_user("Íñigo Peña"), ensure_ascii=False)
 
 
 def connected(port: int) -> socket.socket:
@@ -103,7 +109,7 @@ def test_a_user_is_stored_and_the_event_reaches_every_queue(kit):
     assert service.interrupt() == 0 and service.out[-1] == "usuarios: 1, eventos en espera: 0."
 
 
-def test_each_of_many_equal_requests_at_once_is_a_user_with_one_event(kit):
+def test_each_of_many_requests_at_once_is_a_user_with_one_event(kit):
     service = start_service(kit, "--json")
     with ThreadPoolExecutor(8) as pool:
         answers = list(pool.map(register, [service.port] * 40))
@@ -155,7 +161,7 @@ def test_an_event_that_the_broker_does_not_take_is_not_called_confirmed(kit):
 
 def test_with_event_format_flat_a_simple_consumer_finds_its_fields(kit):
     service = start_service(kit, EVENT_FORMAT="flat")
-    answer = register(service.port)
+    answer = register(service.port, JUAN)
     service.wait_for("confirmado")
     [(properties, body)] = kit.messages(QUEUE)
     assert json.loads(body).items() > (answer | JUAN | {"event_type": "UsuarioCreado"}).items()
@@ -175,17 +181,18 @@ def test_a_wrong_password_ends_the_service_at_its_start(kit):
     [
         ({"name": "Ana"}, "Ana"),
         ({"Name": "Ana", "nombre": "Ana", "password": "not stored"}, "Ana"),
-        ({}, "ana@eco.com"),
+        ({}, None),
         ({"nombre": "007"}, "007"),
         ({"nombre": " Ana María\xa0\n", "name": "Ana María"}, "Ana María"),
-        ({"nombre": "  "}, "ana@eco.com"),
+        ({"nombre": "  "}, None),
         ({"nombre": "'); DROP TABLE users; -- 🎉"}, "'); DROP TABLE users; -- 🎉"),
     ],
 )
 @pytest.mark.heavy("windows", reason="it takes seconds under Wine")
 def test_the_name_is_nombre_or_name_or_else_the_address(shared, fields, name):
     kit, port = shared
-    assert name_of(kit, register(port, fields | {"email": "ana@eco.com"})) == name
+    email = new_address()
+    assert name_of(kit, register(port, fields | {"email": email})) == (name or email)
 
 
 def test_spaces_around_an_address_are_neither_stored_nor_published(shared):
@@ -197,33 +204,34 @@ def test_spaces_around_an_address_are_neither_stored_nor_published(shared):
 @pytest.mark.parametrize("field", ["nombres", "Nonbre", "nombre ", "nmae", "userName", "full_name"])
 def test_a_field_that_looks_like_a_misspelt_name_is_mentioned_and_not_used(shared, field):
     kit, port = shared
-    answer = register(port, {field: "Ana", "email": "ana@eco.com"})
-    assert f'"{field}"' in answer["warning"] and name_of(kit, answer) == "ana@eco.com"
+    email = new_address()
+    answer = register(port, {field: "Ana", "email": email})
+    assert f'"{field}"' in answer["warning"] and name_of(kit, answer) == email
     assert_printed(kit, f"aviso: {answer['warning']}")
 
 
 @pytest.mark.parametrize("fields", [{"edad": 20}, {"password": "x"}, JUAN | {"username": "j"}])
 def test_another_unknown_field_is_not_mentioned(shared, fields):
-    assert "warning" not in register(shared[1], fields | {"email": "ana@eco.com"})
+    assert "warning" not in register(shared[1], fields | {"email": new_address()})
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "latin-1", "utf-16"])
-def test_accents_arrive_whole(shared, encoding):
+def test_accents_arrive_whole(shared, accents, encoding):
     kit, port = shared
-    status, answer = request(port, "POST", "/users", ACCENTS.encode(encoding))
+    status, answer = request(port, "POST", "/users", accents.encode(encoding))
     assert status == 201 and name_of(kit, answer) == "Íñigo Peña"
 
 
-def test_a_body_may_come_in_chunks(shared):
+def test_a_body_may_come_in_chunks(shared, accents):
     kit, port = shared
-    chunks = iter([ACCENTS[:15].encode(), ACCENTS[15:].encode()])
+    chunks = iter([accents[:15].encode(), accents[15:].encode()])
     status, answer = request(port, "POST", "/users/?from=node", chunks)
     assert status == 201 and name_of(kit, answer) == "Íñigo Peña"
 
 
-def test_powershell_5_is_told_to_continue_and_sends_latin_1(shared):
+def test_powershell_5_is_told_to_continue_and_sends_latin_1(shared, accents):
     kit, port = shared
-    body = ACCENTS.encode("latin-1")
+    body = accents.encode("latin-1")
     with connected(port) as client, client.makefile("rb") as answers:
         client.sendall(POST + b"Content-Length: %d\r\nExpect: 100-continue\r\n\r\n" % len(body))
         assert b" 100 " in answers.readline()
@@ -315,7 +323,8 @@ def test_a_refusal_shows_no_password_of_the_request(shared):
         assert SECRET not in request(port, *sent)[1]["error"]
 
 
-BODY = json.dumps(JUAN).encode()
+ADDRESS = new_address()  # Each has the same length.
+BODY = json.dumps(JUAN | {"email": ADDRESS}).encode()
 LENGTH = b"Content-Length: %d\r\n" % len(BODY)
 CHUNKED = b"Transfer-Encoding: chunked\r\n"
 CHUNK = b"%x\r\n%s\r\n" % (len(BODY), BODY)
@@ -348,7 +357,7 @@ MALFORMED = {
 @pytest.mark.parametrize("sent", WELL_FORMED.values(), ids=WELL_FORMED)
 def test_what_rfc_9112_allows_is_read(shared, sent):
     kit, port = shared
-    status, answer = exchange(port, sent)
+    status, answer = exchange(port, sent.replace(ADDRESS.encode(), new_address().encode()))
     assert (status, list(answer)) == (201, ["user_id", "event_id"])
     assert name_of(kit, answer) == "Juan"
 
@@ -393,6 +402,44 @@ def test_clients_that_send_nothing_hold_up_neither_a_request_nor_the_stop(offlin
             assert silent[0].recv(1) == b""
 
 
+# ---------------------------------------------------------------- the same address again
+
+
+@pytest.mark.parametrize("spelt", [str, str.upper, " {} ".format], ids=["same", "upper", "spaces"])
+def test_an_address_that_is_registered_gets_409_and_stores_nothing(shared, spelt):
+    kit, port = shared
+    email = new_address()
+    register(port, {"email": email})
+    before = stored_users(kit), waiting_events(kit)
+    status, answer = request(port, *post({"nombre": "Eva", "email": spelt(email)}))
+    assert status == 409 and "usa otro correo" in answer["error"]
+    assert (stored_users(kit), waiting_events(kit)) == before
+    assert request(port, "GET", "/health")[1] == {
+        "users": len(before[0]),
+        "waiting": len(before[1]),
+    }
+    assert_printed(kit, f"petición rechazada (409): {answer['error']}")
+
+
+def test_of_equal_requests_that_race_in_two_services_one_is_a_user_with_one_event(offline):
+    ports = [start_service(offline).port for _ in range(2)]  # on one file
+    with ThreadPoolExecutor(8) as pool:
+        for _ in range(5):
+            sent = post(new_user())
+            answers = [pool.submit(request, port, *sent) for port in ports * 4]
+            assert sorted(answer.result()[0] for answer in answers) == [201] + [409] * 7
+    assert len(stored_users(offline)) == len(waiting_events(offline)) == 5
+
+
+def test_the_address_of_a_deleted_user_can_be_registered_again(shared):
+    kit, port = shared
+    user = new_user()
+    user_id = register(port, user)["user_id"]
+    with closing(sqlite3.connect(kit.state / "users.db", timeout=WAIT_S)) as db, db:
+        db.execute("DELETE FROM users WHERE user_id = ?", [user_id])
+    assert register(port, user)["user_id"] in stored_users(kit)
+
+
 # ---------------------------------------------------------------- Idempotency-Key
 
 
@@ -422,22 +469,31 @@ def test_requests_with_one_key_at_once_all_get_the_first_answer_also_after_a_kil
 def test_a_key_with_another_body_is_refused_and_keeps_its_first_answer(shared, change):
     kit, port = shared
     key = f"key of {[*change]}"
-    first = with_key(port, key)
+    user = new_user()
+    first = with_key(port, key, json.dumps(user))
     before = stored_users(kit), waiting_events(kit)
-    status, answer = with_key(port, key, json.dumps(JUAN | change))
+    status, answer = with_key(port, key, json.dumps(user | change))
     assert status == 422 and "otro cuerpo" in answer["error"]
-    assert with_key(port, key) == first
+    assert first[0] == 201 and with_key(port, key, json.dumps(user)) == first
     assert (stored_users(kit), waiting_events(kit)) == before
 
 
 def test_a_refused_request_does_not_use_up_its_key_and_another_key_is_another_user(shared):
     _, port = shared
     assert with_key(port, "a", '{"email": "juan"}')[0] == 422
-    assert with_key(port, "a")[1]["user_id"] != with_key(port, "A")[1]["user_id"]
+    first, second = (with_key(port, key, json.dumps(new_user()))[1] for key in "aA")
+    assert first["user_id"] != second["user_id"]
+
+
+def test_a_new_key_does_not_register_an_address_again_and_is_not_used_up(shared):
+    _, port = shared
+    user = json.dumps(new_user())
+    assert [with_key(port, key, user)[0] for key in "bccb"] == [201, 409, 409, 201]
+    assert with_key(port, "c", json.dumps(new_user()))[0] == 201
 
 
 def test_an_empty_key_is_no_key_and_the_answer_says_so(shared):
-    (_, first), (_, second) = with_key(shared[1], ""), with_key(shared[1], "")
+    (_, first), (_, second) = (with_key(shared[1], "", json.dumps(new_user())) for _ in range(2))
     assert first["user_id"] != second["user_id"] and "está vacía" in second["warning"]
 
 
@@ -497,7 +553,7 @@ def test_localhost_works_where_it_means_the_address_of_ipv6(shared):
     kit, port = shared
     listening_on_ipv6().close()
     with closing(HTTPConnection("::1", port, timeout=WAIT_S)) as http:
-        http.request(*post(JUAN), JSON)
+        http.request(*post(new_user()), JSON)
         assert name_of(kit, json.load(http.getresponse())) == "Juan"
 
 

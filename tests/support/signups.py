@@ -7,6 +7,7 @@ import subprocess
 from contextlib import closing
 from http.client import HTTPConnection
 from urllib.parse import urlsplit
+from uuid import uuid4
 
 from tests.support.kit import Kit
 from tests.support.paths import WINDOWS
@@ -30,8 +31,17 @@ def request(port: int, method: str, path: str, body=None, headers=JSON) -> tuple
         return answer.status, json.load(answer)
 
 
-def register(port: int, user: dict = JUAN) -> dict:
-    status, answer = request(port, "POST", "/users", json.dumps(user))
+def new_address() -> str:
+    return f"{uuid4().hex}@eco.example"
+
+
+def new_user(nombre: str = "Juan") -> dict:
+    """Return a user whose address no service has registered."""
+    return {"nombre": nombre, "email": new_address()}
+
+
+def register(port: int, user: dict | None = None) -> dict:
+    status, answer = request(port, "POST", "/users", json.dumps(user or new_user()))
     assert status == 201, answer
     return answer
 

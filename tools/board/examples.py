@@ -94,11 +94,16 @@ class ExampleRunner:
         with self._service_lock:
             if not self._is_users_service_running:
                 self._start_users_service()
+            email = self._make_unused_address(nombre)
             self._registered.append(nombre)
-            self._call_users_service(
-                "POST", "/users", {"nombre": nombre, "email": make_email_address(nombre)}
-            )
+            self._call_users_service("POST", "/users", {"nombre": nombre, "email": email})
         return f"El servicio ha guardado a {nombre}."
+
+    def _make_unused_address(self, nombre: str) -> str:
+        """Number the address if it is taken, because a step may be repeated with the same name."""
+        email = make_email_address(nombre)
+        uses = sum(make_email_address(earlier) == email for earlier in self._registered)
+        return email.replace("@", f".{uses + 1}@") if uses else email
 
     @property
     def _is_users_service_running(self) -> bool:

@@ -7,6 +7,7 @@ from urllib.parse import urlsplit
 from django.conf import settings
 from django.core.management import execute_from_command_line
 from django.core.wsgi import get_wsgi_application
+from django.db import IntegrityError
 from django.http import HttpRequest, JsonResponse
 from django.urls import path
 
@@ -16,7 +17,10 @@ SERVER = urlsplit(os.environ["DATABASE_URL"])
 def create_user(request: HttpRequest) -> JsonResponse:
     from users.models import register  # a model needs the settings below
 
-    return JsonResponse({"user_id": register(json.loads(request.body)["email"]).id}, status=201)
+    try:
+        return JsonResponse({"user_id": register(json.loads(request.body)["email"]).id}, status=201)
+    except IntegrityError:
+        return JsonResponse({"error": "That address is already registered."}, status=409)
 
 
 urlpatterns = [path("users", create_user)]
