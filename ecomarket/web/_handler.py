@@ -34,21 +34,19 @@ class Handler(BaseHTTPRequestHandler):
     default_request_version = "HTTP/1.0"  # with 0.9, an error would have no status line
     timeout = SILENCE_S
     wbufsize = -1  # the head and the body of an answer leave together
-    server: Any  # it has `routes`, and the set `answering`
+    server: Any  # it has `host`, `routes`, and the set `answering`
     _allowed_origin = ""
     _is_body_read = False
 
     def dispatch_request(self) -> None:
         origin = self.headers.get("Origin", "")
         self._allowed_origin = origin if _origins.is_allowed(origin) else ""
-        objection = _origins.refusal_reason(origin)
         try:
-            if self.command == "OPTIONS" and objection:
-                raise Refusal(403, objection)
+            _origins.check_caller(self.command, self.headers, self.server.host)
             if self.command == "OPTIONS" and self._allowed_origin:
                 self._send_json_response(204, None, _origins.preflight_headers(self.headers))
             else:
-                self._serve_route(*self._find_route(), objection)
+                self._serve_route(*self._find_route())
         except Refusal as refusal:
             self._reject_request(refusal)
 
@@ -78,14 +76,10 @@ class Handler(BaseHTTPRequestHandler):
                 matches[method] = route, variables
         return matches
 
-    def _serve_route(
-        self, route: Callable[[Request], Response], variables: dict[str, str], objection: str
-    ) -> None:
+    def _serve_route(self, route: Callable[[Request], Response], variables: dict[str, str]) -> None:
         request = _reading.read_request(self)
         request.update(variables)
         self._is_body_read = self.command == "POST"
-        if objection:
-            request.warnings.append(objection)
         self.server.answering.add(self)
         try:
             status, content = _call_route_handler(route, request)

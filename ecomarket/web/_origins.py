@@ -1,9 +1,9 @@
 """Which web pages may call the service: those that this computer serves, and no others.
 
-Otherwise, any page that a student visits could register users. A browser asks before it sends JSON
-(the preflight), and that is where a page is refused. A request that comes without asking is a
-program's, such as a proxy's, and only gets a warning.
-Source: https://fetch.spec.whatwg.org/#http-cors-protocol
+Otherwise, any page that a student visits could register users, or read them. A browser names the
+page in the Origin header, except in a GET or HEAD to the page's own site. Any site can point its
+name at this computer (DNS rebinding), so such a request is judged by the name in its Host header.
+Source: https://fetch.spec.whatwg.org/#origin-header
 """
 
 import ipaddress
@@ -11,9 +11,14 @@ import re
 from email.message import Message
 
 from ecomarket.formats.fields import shown
+from ecomarket.web._messages import Refusal
 
 _WEB_ORIGIN = re.compile(r"https?://(?:\[([0-9a-f:]+)\]|([a-z0-9.-]+))(?::[0-9]+)?")
-_NON_WEB_ORIGIN = re.compile(r"(?!https?:)[a-z][a-z0-9+.-]*://\S*", re.IGNORECASE)
+_EXTENSION_ORIGIN = re.compile(r"(?:chrome|moz|safari-web)-extension://[\w-]+")
+# A Host that no site can own: an IP address, a name without dots, or one for private networks.
+_PRIVATE_HOST = re.compile(
+    r"\[.*\]|[0-9.]+|[^.]*|.*\.(?:localhost|local|localdomain|internal|lan|home\.arpa)"
+)
 _ADVICE = "sírvela con python -m http.server 8080, y ábrela en http://localhost:8080."
 
 
@@ -22,19 +27,31 @@ def is_allowed(origin: str) -> bool:
     return bool(page and _is_local_host(page[1] or page[2]))
 
 
-def refusal_reason(origin: str) -> str:
-    """Return a sentence that says why pages of this origin may not call the service.
+def check_caller(method: str, headers: Message, own_host: str) -> None:
+    """Raise Refusal if the request may come from a page of another site.
 
-    Return "" if they may, or if the client is not a web page, such as curl or a
-    browser extension.
-    """
-    if not origin or is_allowed(origin) or _NON_WEB_ORIGIN.fullmatch(origin):
-        return ""
+    A browser's extension is a program that the user has installed, as curl is. `own_host` is the
+    name or address on which the service was told to listen."""
+    origins = headers.get_all("Origin", [])
+    for origin in origins:
+        if not (is_allowed(origin) or _EXTENSION_ORIGIN.fullmatch(origin)):
+            raise Refusal(403, _describe_refused_origin(origin))
+    if not origins and method in ("GET", "HEAD"):
+        host = re.sub(r"\.?(:[0-9]*)?$", "", headers.get("Host", "").strip().lower())
+        if host != own_host.lower() and not _PRIVATE_HOST.fullmatch(host):
+            raise Refusal(
+                403,
+                f"El nombre {shown(host)} puede ser el de otro sitio web: llama al servicio por"
+                " localhost o por su dirección IP, o arráncalo con ese nombre en --host.",
+            )
+
+
+def _describe_refused_origin(origin: str) -> str:
     if origin == "null":  # a frame of any site can send it too
         cause = "La página no dice de dónde viene (Origin: null), como pasa al abrirla como archivo"
     else:
         cause = f"La página de {shown(origin)} no viene de localhost"
-    return f"{cause}, y el navegador no le deja usar el servicio. Si es tuya, {_ADVICE}"
+    return f"{cause}, y no puede usar el servicio. Si es tuya, {_ADVICE}"
 
 
 def preflight_headers(asked: Message) -> dict[str, str]:

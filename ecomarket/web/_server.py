@@ -48,6 +48,7 @@ class _ThreadPoolHttpServer(socketserver.ThreadingTCPServer):
 
     def __init__(self, host: str, port: int, routes: Routes) -> None:
         self.address_family = socket.AF_INET6 if ":" in host else socket.AF_INET
+        self.host = host
         self.routes = routes
         self.answering: set[Handler] = set()
         self._pool = ThreadPoolExecutor(_MAX_THREADS)
