@@ -1,7 +1,8 @@
 """The messages that publishers have stored and the broker has not confirmed yet.
 
---resume sends them again as they were published: to the same exchange, with the same routing key,
-properties and body (https://microservices.io/patterns/data/transactional-outbox.html)."""
+--resume sends them again as they were published: to the same vhost and exchange, with the same
+routing key, properties and body
+(https://microservices.io/patterns/data/transactional-outbox.html)."""
 
 import sqlite3
 import uuid
@@ -18,18 +19,22 @@ from ecomarket import EXCHANGE, routing_key
 from ecomarket.database import StateFile, state_errors
 from ecomarket.events import Event, id_of, properties, stored
 
-# The envelope is all of a message but its body. A row that was stored before format 9 has none.
+# The envelope is all of a message but its body. A row that was stored before format 9 has none,
+# and one from before format 10 has no vhost.
 TABLE = """CREATE TABLE IF NOT EXISTS unconfirmed
     (event_id TEXT UNIQUE NOT NULL, body BLOB NOT NULL);
 CREATE TABLE IF NOT EXISTS envelopes
     (event_id TEXT PRIMARY KEY, exchange TEXT, routing_key TEXT, properties BLOB, mandatory INTEGER)
     WITHOUT ROWID;
 CREATE TRIGGER IF NOT EXISTS envelope_goes_with_its_row AFTER DELETE ON unconfirmed
-    BEGIN DELETE FROM envelopes WHERE event_id = old.event_id; END;"""
+    BEGIN DELETE FROM envelopes WHERE event_id = old.event_id; END;
+CREATE TABLE IF NOT EXISTS vhosts (event_id TEXT PRIMARY KEY, vhost TEXT NOT NULL) WITHOUT ROWID;
+CREATE TRIGGER IF NOT EXISTS vhost_goes_with_its_row AFTER DELETE ON unconfirmed
+    BEGIN DELETE FROM vhosts WHERE event_id = old.event_id; END;"""
 
 _ROWS_AT_ONCE = 199  # SQLite before 3.32 takes at most 999 values in a statement.
-_ROWS = """SELECT event_id, body, exchange, routing_key, properties, mandatory
-    FROM unconfirmed LEFT JOIN envelopes USING (event_id)"""
+_ROWS = """SELECT event_id, body, exchange, routing_key, properties, mandatory, vhost
+    FROM unconfirmed LEFT JOIN envelopes USING (event_id) LEFT JOIN vhosts USING (event_id)"""
 
 
 class _KeptMessage(Message):
@@ -40,10 +45,17 @@ class _KeptMessage(Message):
 
 
 class Outbox(StateFile):
-    """The file STATE_DIR/publisher.db, which all publishers share. It raises StateError."""
+    """The file STATE_DIR/publisher.db, which all publishers share. It raises StateError.
+
+    Attributes:
+        vhost: The name of the vhost to which this process publishes. Each new row records it, and
+            messages() leaves out the rows of other vhosts. The address is no part of it, because
+            one broker has many. With None, rows record no vhost and none is left out.
+    """
 
     def __init__(self, state_dir: Path):
         super().__init__(state_dir / "publisher.db", TABLE)
+        self.vhost: str | None = None
         # The rows that left() has read and that no new message has taken over, by their event's id
         self._rows_read: dict[str, list[str]] = {}
         # The ids of the rows that a second message has replaced. Each may get two confirms, and the
@@ -83,6 +95,7 @@ class Outbox(StateFile):
                 pass  # An id is taken, and SQLite has added none of the rows.
             else:
                 self._insert("envelopes", [_envelope_of(message) for message in messages])
+                self._record_vhost(messages)
                 return
         for message in messages:
             self._add_under_free_id(message)
@@ -90,7 +103,7 @@ class Outbox(StateFile):
     def _add_under_free_id(self, message: Message) -> None:
         row = self._row_of(message)
         is_taken = row is not None or message.outbox_id in self._replaced_ids
-        while is_taken and not (row and _is_same_message(row, message)):
+        while is_taken and not (row and _is_same_message(row, message, self.vhost)):
             # Each try of this message arrives at the same id, and so replaces the previous try.
             name = f"{message.outbox_id} {_content_of(message)}"
             message.outbox_id = str(uuid.uuid5(uuid.NAMESPACE_OID, name))
@@ -102,6 +115,15 @@ class Outbox(StateFile):
         else:
             self._insert("unconfirmed", [(message.outbox_id, message.body)])
         self._insert("envelopes", [_envelope_of(message)])
+        self._record_vhost([message])
+
+    def _record_vhost(self, messages: list[Message]) -> None:
+        if self.vhost is not None:
+            values = ", ".join(["(?1, ?)"] * len(messages))
+            self.db.execute(
+                f"INSERT OR REPLACE INTO vhosts (vhost, event_id) VALUES {values}",
+                [self.vhost, *(message.outbox_id for message in messages)],
+            )
 
     def _row_of(self, message: Message) -> tuple[Any, ...] | None:
         return self.db.execute(f"{_ROWS} WHERE event_id = ?", [message.outbox_id]).fetchone()
@@ -124,13 +146,20 @@ class Outbox(StateFile):
         with state_errors(self.path):
             return self.db.execute("SELECT count(*) FROM unconfirmed").fetchone()[0]
 
+    def count_other_vhosts(self) -> dict[str, int]:
+        """Return how many rows messages() leaves out, by the name of their vhost."""
+        query = "SELECT vhost, count(*) FROM vhosts WHERE vhost != ? GROUP BY vhost"
+        with state_errors(self.path):
+            return dict(self.db.execute(query, [self.vhost]))
+
     def messages(self) -> Iterator[Message]:
-        """The messages that are there now, oldest first, for ConfirmedChannel.resume()."""
+        """This vhost's messages that are there now, oldest first, for ConfirmedChannel.resume()."""
         for row in self._rows():
-            yield _message_of(row)
+            if self.vhost is None or row[-1] in (None, self.vhost):
+                yield _message_of(row)
 
     def left(self) -> Iterator[Event]:
-        """The events that are there now, oldest first, with the bytes that were written.
+        """The events of all vhosts that are there now, oldest first, with their stored bytes.
 
         If one of them is published with this outbox, the new message takes over its row."""
         for row_id, body, *_ in self._rows():
@@ -154,7 +183,7 @@ def event_id_of(message: Message) -> str:
 
 
 def _message_of(row: tuple[Any, ...]) -> Message:
-    row_id, body, exchange, key, encoded, mandatory = row
+    row_id, body, exchange, key, encoded, mandatory, _ = row
     if encoded is None:  # An earlier version has stored only the event.
         event = stored(row_id, body)
         exchange, key, mandatory = EXCHANGE, routing_key(event), True
@@ -168,8 +197,10 @@ def _message_of(row: tuple[Any, ...]) -> Message:
     return message
 
 
-def _is_same_message(row: tuple[Any, ...], message: Message) -> bool:
-    _, body, exchange, key, encoded, mandatory = row
+def _is_same_message(row: tuple[Any, ...], message: Message, vhost: str | None) -> bool:
+    _, body, exchange, key, encoded, mandatory, its_vhost = row
+    if its_vhost not in (None, vhost):
+        return False
     if encoded is None:  # The row has no envelope, so its id and its body are all there is.
         return body == message.body
     return _content(body, exchange, key, encoded, mandatory) == _content_of(message)

@@ -16,6 +16,7 @@ from terminal.cli import EXIT_BAD_DATA, EXIT_NO_BROKER, EXIT_OK, EXIT_PARTLY, SE
 from terminal.config import CLASS_VHOST, EXCHANGE, EXCHANGE_TYPE, TOPOLOGY_FILE
 from terminal.listening import advice_on_last_problem
 from terminal.problems import NO_BROKER_ADVICE, sentence
+from terminal.urls import BrokerUrl
 
 LINES_AT_MOST = 20  # With more events, one progress line replaces their lines.
 PROGRESS_S = 0.2
@@ -47,6 +48,8 @@ class Tally:
         self.wanted = "returned" if self._kind.get("mode") == "unroutable" else "confirmed"
         self.channel = None
         self.outbox = None
+        self._vhost = ""
+        self._other_vhosts: dict[str, int] = {}  # how many rows --resume leaves for each
         self._broke_off = False
         self._never_sent = 0  # how many of the unconfirmed events
         self._is_terminal = console.takes_escape_codes(sys.stderr)
@@ -57,11 +60,17 @@ class Tally:
         self._under_way: OrderedDict[str, Any] = OrderedDict()  # the events of paced(), by id
 
     def follow(self, channel: Any, outbox: Any) -> None:
-        """Take the ConfirmedChannel and the outbox that the summary reports on."""
+        """Take the ConfirmedChannel and the outbox that the summary reports on.
+
+        Call it before the first event, because it tells the outbox the publisher's vhost."""
         self.channel = channel
         self.outbox = outbox
+        if hasattr(outbox, "count_other_vhosts"):  # A program's own outbox may lack it.
+            outbox.vhost = self._vhost = BrokerUrl(self.options.settings.urls[0]).vhost
+            if self.options.resume and not getattr(self.options, "rebuild", False):
+                self._other_vhosts = outbox.count_other_vhosts()
         if self.options.resume:
-            self.options.count = outbox.count()
+            self.options.count = self._count_stored()
         if self.options.rate and self.options.rate < _SLOW_RATE:
             channel.window = 0
 
@@ -126,6 +135,7 @@ class Tally:
         is_expected = kind in (None, KeyboardInterrupt) or is_refused or self._broke_off
         if is_expected or self._is_outbox_file_missing():
             self._print_totals(ended=kind is None)
+            self._print_other_vhosts()
         if self._broke_off:
             console.print_error(
                 f"{sentence(error)} De lo enviado puede haberse perdido algo, y"
@@ -139,7 +149,22 @@ class Tally:
 
     def _count_stored(self) -> int:
         count = getattr(self.outbox, "count", None)  # A program's own outbox may lack it.
-        return count() if count and not self._is_outbox_file_missing() else 0
+        if not count or self._is_outbox_file_missing():
+            return 0
+        return count() - sum(self._other_vhosts.values())
+
+    def _print_other_vhosts(self) -> None:
+        if not self._other_vhosts:
+            return
+        for vhost, count in self._other_vhosts.items():
+            console.print_error(
+                f"Eventos anotados para otro vhost, «{console.clean(vhost)}»: {count}."
+            )
+        console.print_error(
+            f"No se envían al vhost «{console.clean(self._vhost)}»: repite el comando con"
+            " --url y la URL de su vhost o, si aquel era un error, añade --rebuild, que envía aquí"
+            " todo lo anotado."
+        )
 
     def _print_totals(self, ended: bool) -> None:
         """Print the summary. "enviados" is the sum of the other counts, except "sin enviar".
@@ -155,7 +180,7 @@ class Tally:
         unconfirmed = returned + refused + unanswered
         total = self.counts["sent"] + confirmed + unconfirmed
         if not total:
-            if ended:  # --resume found nothing
+            if ended and not self._other_vhosts:  # --resume found nothing
                 console.print_line("No queda nada por enviar.")
             return
         unseen = getattr(self.channel, "unanswered", ())  # the messages that `left` counts
@@ -207,7 +232,7 @@ class Tally:
         if self.wanted != "returned":
             self._print_undelivered_reasons()
         if self.counts.total() == self.counts["sent"] + self.counts[self.wanted]:
-            return EXIT_OK
+            return EXIT_PARTLY if self._other_vhosts else EXIT_OK
         if self.counts["confirmed"] or self.counts["returned"]:
             return EXIT_PARTLY
         errors = [message.error for message in self._undelivered_messages() if message.error]

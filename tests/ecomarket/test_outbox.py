@@ -14,6 +14,7 @@ from ecomarket import CONSUMERS, events
 from ecomarket.events import encode, user_created
 from ecomarket.outbox import Outbox
 from terminal.tally import Tally
+from terminal.urls import BrokerUrl
 from tests.support.waiting import wait_until
 from tools.system.ports import free_port
 
@@ -100,7 +101,7 @@ def test_a_batch_is_written_whole_or_not_at_all(outbox, other_outbox):
 @pytest.fixture
 def offline_kit(kit):
     """Return the same Kit, with the same state, for a broker that is away."""
-    return kit.using(url=f"amqp://guest:guest@127.0.0.1:{free_port()}/%2F")
+    return kit.using(url=BrokerUrl(kit.url).with_address("127.0.0.1", free_port()))
 
 
 def ids_of(result) -> set[str]:
