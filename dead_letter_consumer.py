@@ -17,6 +17,7 @@ from dataclasses import replace
 
 from terminal import cli
 from dead_letter_admin import checks, discarding, reports, safe_reading
+from dead_letter_admin.corrections import read_and_check
 from dead_letter_admin.outcomes import Outcomes
 from dead_letter_admin.replaying import Replay
 
@@ -64,6 +65,7 @@ def main(argv=None):
         return reports.watch(options)
     must_ask = options.discard and not (options.dry_run or options.yes)
     asked = discarding.question(options) if must_ask else None
+    options.corrections = read_and_check(options) if options.file else None
     # To look at a message, AMQP has to deliver it. Each message that gets no
     # ack returns to the queue at the end of this block.
     with safe_reading.opened(options.settings) as dead_letters:

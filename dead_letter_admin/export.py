@@ -3,6 +3,7 @@
 A body that is a JSON object stands there twice: as it was sent, in `body`, and in `body_json`,
 which can be edited without escaping. `body_checksum` tells which of the two was edited.
 _body_edits.py applies an edit of `body_json` to the body, whose other values stay as they are.
+corrections.py applies or refuses an edit of any other field.
 """
 
 import base64
@@ -10,11 +11,11 @@ import json
 import os
 import re
 import zlib
-from collections.abc import Iterable, Iterator
+from collections import Counter
+from collections.abc import Iterable
 from contextlib import suppress
 from datetime import datetime, timezone
 from pathlib import Path
-from typing import NamedTuple
 
 import pika
 
@@ -25,28 +26,27 @@ from dead_letter_admin._body_edits import (
     JsonEditMerger,
     build_control_values,
 )
+from dead_letter_admin._json_objects import NO_EXPORT, BadLine, read_objects
+from dead_letter_admin.lines import Key, Line, Lines
 from ecomarket import CONSUMERS
-from ecomarket.dead_letters import UNKNOWN, DeadLetter
+from ecomarket.dead_letters import DeadLetter
 from ecomarket.events import MalformedEvent, decode
 from ecomarket.formats import cloudevents, flat
 from ecomarket.formats.fields import as_uuid, shown
 from ecomarket.formats.times import as_text
 from terminal.config import ConfigError, KitError
-from terminal.text_files import UnreadableText, is_readable, read_text
+from terminal.text_files import is_readable
 
-CONTEXT_CHARACTERS = 30  # shown before a syntax error
+BODY_FIELDS = "body", "body_json", "body_base64"
+_REQUIRED_FIELDS = "id", "consumer", "failed_at"
 _BOTH_EDITED = "body y body_json se han editado, y dicen cosas distintas; quita uno"
 _SAFE_DIGITS = 15  # Every program reads an integer of so many digits exactly.
 _SURROGATE_ESCAPE = re.compile(r"\\u[dD][89a-fA-F]")
 _TIME = re.compile(r"(\d{4}-\d\d-\d\d[T ]\d\d:\d\d:\d\d)(?:\.(\d+))?(Z|[+-]\d\d:?\d\d)?")
-_DECODER = json.JSONDecoder()
 # json.dumps() with an option makes a new encoder at each call.
 _as_json_line = json.JSONEncoder(ensure_ascii=False, default=str).encode
 _as_strict_json = json.JSONEncoder(allow_nan=False).encode
 _as_sorted_json = json.JSONEncoder(sort_keys=True).encode
-# Where an object begins
-_NOT_BLANK = re.compile(r"\S")
-_ARRAY_ITEM_START = re.compile(r"[^\s,\[\]]")
 
 
 class EditError(KitError):
@@ -55,21 +55,12 @@ class EditError(KitError):
     exit_code = 65
 
 
-class Key(NamedTuple):
-    """What a line of the file has of its dead letter."""
-
-    id: str
-    consumer: str
-    failed_at: str
-    checksum: int | None = None  # of its body, as it was: two publishers may use the same id
-
-
 def key_of(found: DeadLetter) -> Key:
     checksum = _body_checksum(found, _parse_body_as_object(found))
-    return Key(found.id, found.consumer, _normalize_time(found.failed_at), checksum)
+    return Key(found.id, found.consumer, normalize_time(found.failed_at), checksum)
 
 
-def _normalize_time(time: str) -> str:
+def normalize_time(time: str) -> str:
     """Return the time as the kit writes it, or unchanged if it cannot be parsed.
 
     A tool may write the same moment in another zone, or with more or fewer decimals."""
@@ -80,43 +71,6 @@ def _normalize_time(time: str) -> str:
             moment = datetime.fromisoformat(f"{clock}.{decimals[:3]:0<3}{zone}")
             return as_text(moment.astimezone(timezone.utc))
     return time
-
-
-class Bodies:
-    """The bodies of a file, edited or not, by key_of(). Several may have one key: of a publisher
-    that gives each event the same id. Iterated: the keys of which none was taken."""
-
-    def __init__(self) -> None:
-        self._by_key: dict[Key, list[bytes]] = {}
-        self._meant: dict[Key, list[Key]] = {}  # by the key as written
-        self._taken: set[Key] = set()
-
-    def add(self, key: Key, body: bytes, as_written: Key | None = None) -> None:
-        self._by_key.setdefault(key, []).append(body)
-        self._meant.setdefault(as_written or key, []).append(key)
-
-    def pop(self, key: Key) -> bytes:
-        """The last first: a person may have left the line as it was above the edited one."""
-        self._taken.add(self._find_matching_key(key))
-        return self._by_key[self._find_matching_key(key)].pop()
-
-    def __contains__(self, key: Key) -> bool:
-        return bool(self._by_key.get(self._find_matching_key(key)))
-
-    def __iter__(self) -> Iterator[Key]:
-        return (key for key in self._by_key if key not in self._taken)
-
-    def _find_matching_key(self, key: Key) -> Key:
-        """Return the key under which the file holds this dead letter, or else `key` itself.
-
-        Earlier versions wrote no checksum, and no consumer name for another service.
-        """
-        if key.checksum is None:  # its body is no JSON object, so only the edit may have an id
-            return next(filter(self._by_key.get, self._meant.get(key, ())), key)
-        forms = [key] if key.consumer in CONSUMERS else [key, key._replace(consumer=UNKNOWN)]
-        if key.id or key.consumer in CONSUMERS:  # else only the checksum tells two apart
-            forms += [form._replace(checksum=None) for form in forms]
-        return next((form for form in forms if form in self._by_key), key)
 
 
 # ---------------------------------------------------------------- written
@@ -150,6 +104,11 @@ def write(target: Path, letters: Iterable[DeadLetter]) -> int:
         with suppress(OSError):  # it is gone
             draft.unlink()
     return number
+
+
+def exported_fields(dead_letter: DeadLetter) -> dict:
+    """Return the fields of a dead letter's unedited line, as read() would parse them."""
+    return json.loads(_serialize_dead_letter(dead_letter))
 
 
 def _serialize_dead_letter(dead_letter: DeadLetter) -> str:
@@ -265,59 +224,46 @@ def _json_checksum(body: object) -> int:
 # ---------------------------------------------------------------- read
 
 
-def read(file: Path) -> Bodies:
-    """Return the bodies of an exported file. After an EditError, nothing may be replayed."""
+def read(file: Path) -> Lines:
+    """Return the lines of an exported file. After an EditError, nothing may be replayed."""
+    lines = Lines()
     try:
-        text = read_text(file)
-    except UnreadableText as error:
-        raise EditError(error.sentence()) from None
+        with file.open("rb") as stream:
+            for number, fields, exact in read_objects(stream):
+                try:
+                    key, body, as_written = _parse_line(fields, exact)
+                    rest = {name: fields[name] for name in fields if name not in BODY_FIELDS}
+                    line = Line(number, key, body, rest)
+                except Exception as error:  # whatever an edit made of it
+                    why = str(error) if isinstance(error, MalformedEvent) else NO_EXPORT
+                    raise BadLine(number, why) from None
+                lines.add(line, as_written)
+    except BadLine as error:
+        raise refusal(file, error) from None
     except OSError as error:
         why = console.reason(error)
         raise EditError(f"No se puede leer {file} ({why}): da el archivo de --export.") from None
-    bodies = Bodies()
-    line = 1
-    end = 0
-    # jq -s writes an array.
-    start = _ARRAY_ITEM_START if re.match(r"\s*\[\s*\{", text) else _NOT_BLANK
-    while begin := start.search(text, end):  # jq writes an object in many lines
-        line += text.count("\n", end, begin.start())
-        try:
-            fields, after = _DECODER.raw_decode(text, begin.start())
-            exact, _ = _exact_json.DECODER.raw_decode(text, begin.start())
-            bodies.add(*_parse_line(fields, exact))
-        except Exception as error:  # whatever an edit made of it
-            why = str(error) if isinstance(error, MalformedEvent) else "no es de --export"
-            if isinstance(error, json.JSONDecodeError):
-                line, why = _describe_syntax_error(text, begin.start(), error.pos)
-            raise EditError(
-                f"La línea {line} de {file} no vale: {why.rstrip('.')}. No se ha"
-                " reenviado nada: corrígela o quítala."
-            ) from None
-        line += text.count("\n", begin.start(), after)
-        end = after
-    return bodies
+    return lines
 
 
-def _describe_syntax_error(text: str, start: int, position: int) -> tuple[int, str]:
-    """Return the line and the description of an error in the object that begins at `start`.
-
-    A missing comma or brace is noticed only at the next sign, which may be on a later line."""
-    read = text[:start] + text[start:position].rstrip()
-    before = read.rpartition("\n")[2]
-    why = f"el JSON está mal escrito en la columna {len(before) + 1}"
-    if shown_before := console.clean(before[-CONTEXT_CHARACTERS:].strip()):
-        why += f", después de «{shown_before}»"
-    return read.count("\n") + 1, why
+def refusal(file: Path, line: BadLine) -> EditError:
+    return EditError(
+        f"La línea {line.number} de {file} no vale: {line.why.rstrip('.')}. No se ha"
+        " reenviado nada: corrígela o quítala."
+    )
 
 
-def _parse_line(fields: dict, exact: dict) -> tuple[Key, bytes, Key]:
+def _parse_line(fields: dict, exact: _exact_json.MultiValueDict) -> tuple[Key, bytes, Key]:
     """Return the dead letter's key, its body, and the key as the line has it.
 
     The first key has the event's id if the line has only a placeholder. `exact` holds the
     same fields as `fields`, with their numbers as they are written.
     """
-    failed_at = _normalize_time(fields["failed_at"])
-    key = Key(fields["id"], fields["consumer"], failed_at, fields.get("body_checksum"))
+    _require_each_field_once(exact)
+    checksum = fields.get("body_checksum")
+    checksum = int(checksum) if isinstance(checksum, float) else checksum
+    key = Key(fields["id"], fields["consumer"], normalize_time(fields["failed_at"]), checksum)
+    hash(key)  # It raises if a part is an array or an object.
     body = _extract_body(fields, exact)
     if not _is_from_kit_consumer(fields):  # only its own service knows what a valid body is
         if "body_json" in fields and _parse_json_object(body.decode()) is None:
@@ -325,9 +271,7 @@ def _parse_line(fields: dict, exact: dict) -> tuple[Key, bytes, Key]:
             why = f" ({content})" if isinstance(content, MalformedEvent) else ""
             raise MalformedEvent(f"el cuerpo era un objeto JSON, y ya no lo es{why}")
         return key, body, key
-    attributes = {
-        f"cloudEvents:{name}": value for name, value in fields.get("attributes", {}).items()
-    }
+    attributes = {f"cloudEvents:{name}": value for name, value in attributes_of(fields).items()}
     properties = pika.BasicProperties(
         content_encoding=fields.get("content_encoding"),
         headers=attributes,
@@ -341,6 +285,31 @@ def _parse_line(fields: dict, exact: dict) -> tuple[Key, bytes, Key]:
             f"el id del cuerpo no es el de la línea, {shown(key.id)}, y no se cambia"
         )
     return key, body, key
+
+
+def _require_each_field_once(exact: _exact_json.MultiValueDict) -> None:
+    """Raise MalformedEvent if a field is missing, or if one would hide another."""
+    names = Counter(name for name, _ in exact.pairs)
+    if names.keys().isdisjoint(BODY_FIELDS + _REQUIRED_FIELDS):
+        raise MalformedEvent(NO_EXPORT)
+    for name in _REQUIRED_FIELDS:
+        if name not in names:
+            raise MalformedEvent(f"falta el campo {name}")
+    if names.keys().isdisjoint(BODY_FIELDS):
+        raise MalformedEvent("falta el campo body")
+    for name, count in names.items():
+        if count > 1:
+            raise MalformedEvent(f"el campo {shown(name)} está repetido")
+    if "body_base64" in names and (exact.get("body") or exact.get("body_json")):
+        raise MalformedEvent("body_base64 no va junto con body ni body_json; deja solo uno")
+
+
+def attributes_of(fields: dict) -> dict:
+    """Return the CloudEvents attributes of a line. Raises MalformedEvent."""
+    attributes = fields.get("attributes") or {}
+    if not isinstance(attributes, dict):
+        raise MalformedEvent("el campo attributes debe ser un objeto JSON")
+    return attributes
 
 
 def _is_from_kit_consumer(fields: dict) -> bool:

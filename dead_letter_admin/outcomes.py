@@ -3,7 +3,7 @@
 from collections import Counter
 
 from terminal import console
-from dead_letter_admin.export import Key
+from dead_letter_admin.lines import Key
 from ecomarket.dead_letters import DeadLetter
 from terminal.cli import EXIT_OK, EXIT_PARTLY
 

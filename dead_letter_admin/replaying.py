@@ -4,12 +4,11 @@ from argparse import Namespace
 from collections import Counter
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
-from pathlib import Path
 from typing import Any
 
 from terminal import console
 from common import ACK, TIMEOUT, connect
-from dead_letter_admin import export
+from dead_letter_admin import corrections
 from dead_letter_admin.filters import chosen
 from dead_letter_admin.outcomes import Outcomes
 from ecomarket.dead_letters import DeadLetter, DeadLetters
@@ -30,7 +29,7 @@ class Replay:
     ) -> None:
         self._options = options
         self._why_not = why_not
-        self._edited = export.read(Path(options.file)) if options.file else None
+        self._edited = options.corrections
         self._outcomes = Outcomes()
         self._other_queues: set[str] = set()  # those outside CONSUMERS that have got a copy
         self._always_failing = Counter[str]()  # simulated failures, by their text for --error
@@ -38,7 +37,7 @@ class Replay:
     def choose(self, dead_letters: DeadLetters) -> Iterator[tuple[DeadLetter, bytes]]:
         """Yield each dead letter to replay, with its own body or the one from --from."""
         for found in chosen(dead_letters, self._options, self._edited):
-            body = found.body if self._edited is None else self._edited.pop(export.key_of(found))
+            body = found.body if self._edited is None else corrections.apply(self._edited, found)
             outcome = self._why_not(found, self._options)
             selector = selector_of(found.error_type, found.error_message)
             if selector and outcome in (None, "would_replay"):

@@ -1,15 +1,16 @@
 """An edit of an exported dead letter changes what was edited, and no other value."""
 
 import json
+import tracemalloc
 from datetime import datetime, timezone
 from decimal import Decimal
 
 import pika
 import pytest
 
-from dead_letter_admin import export
+from dead_letter_admin import _json_objects, export
 from ecomarket.dead_letters import DeadLetter
-from tests.support.dead_letters import DLQ, SCRIPT
+from tests.support.dead_letters import DLQ, SCRIPT, dead_letter
 
 LONG, ROUNDED = "0.123456789012345678", "0.12345678901234568"
 HUGE = "9007199254740993"  # the first integer that a double does not hold
@@ -58,15 +59,15 @@ def replayed(tmp_path):
     """Export a body, change its line step by step, and return the body that a replay would send."""
 
     def replay(body, *steps):
-        dead_letter = DeadLetter(pika.BasicProperties(headers=HEADERS), body.encode())
+        found = DeadLetter(pika.BasicProperties(headers=HEADERS), body.encode())
         file = tmp_path / "fallidos.jsonl"
         file.unlink(missing_ok=True)
-        export.write(file, [dead_letter])
+        export.write(file, [found])
         line = file.read_text(encoding="utf-8")
         for step in steps:
             line = step(line)
         file.write_text(line, encoding="utf-8")
-        return export.read(file).pop(export.key_of(dead_letter)).decode()
+        return export.read(file).pop(export.key_of(found)).body.decode()
 
     return replay
 
@@ -186,3 +187,155 @@ def test_the_queue_gets_the_edit_with_the_other_values_and_the_headers_unchanged
     assert sent.decode() == body.replace("XX", "MX")
     assert {name: properties.headers[name] for name in own} == own
     assert "x-edited-at" in properties.headers and kit.depth(DLQ) == 0
+
+
+# ---------------------------------------------------------------- the other fields
+
+
+@pytest.fixture
+def file(tmp_path):
+    return tmp_path / "fallidos.jsonl"
+
+
+def exported(kit, file) -> list[dict]:
+    kit.call_ok(SCRIPT, "--export", str(file))
+    return [json.loads(line) for line in file.read_bytes().splitlines()]
+
+
+def replay(kit, file, *lines):
+    texts = (line if isinstance(line, str) else json.dumps(line) for line in lines)
+    file.write_text("\n".join(texts), encoding="utf-8")
+    return kit.call(SCRIPT, "--replay", "--from", str(file))
+
+
+def test_edits_of_attributes_and_content_encoding_are_sent(kit, file):
+    kit.declare()
+    with kit.channel() as channel:
+        channel.queue_declare("orders", durable=True)
+    kept = {"ce-time": datetime(2026, 1, 2, tzinfo=timezone.utc), "ce-n": int(HUGE), "own": 1}
+    headers = HEADERS | kept | {"ce-type": "Pedid", "CE-Subject": "x"}
+    properties = pika.BasicProperties(headers=headers, content_encoding="deflate")
+    kit.publish(b"{}", queue=DLQ, properties=properties)
+    [line] = exported(kit, file)
+    for name in "attributes", "content_encoding":
+        refused = replay(kit, file, without(name)(json.dumps(line)))
+        assert refused.returncode == 65 and f"falta el campo {name}" in refused.stderr
+    for wrong in {"source": [1]}, {"source": "x" * 200_000}, {"Source": "x"}, {"": "x"}:
+        refused = replay(kit, file, line | {"attributes": wrong})
+        assert refused.returncode == 65 and "attributes" in refused.stderr
+    del line["attributes"]["subject"]
+    line["attributes"] |= {"type": "Pedido", "source": "/tienda"}
+    line["content_encoding"] = None
+    assert replay(kit, file, by_doubles(json.dumps(line))).returncode == 0
+    [(sent, body)] = kit.messages("orders")
+    own = {name: value for name, value in sent.headers.items() if not name.startswith("x-")}
+    assert own == kept | {"ce-type": "Pedido", "ce-source": "/tienda"}
+    assert (body, sent.content_encoding) == (b"{}", None) and "x-edited-at" in sent.headers
+
+
+def test_an_edit_that_cannot_be_applied_is_named_and_nothing_is_sent(kit, file):
+    kit.declare()
+    for _ in range(2):
+        dead_letter(kit, "email")
+    good, line = exported(kit, file)
+    edits = {
+        "source_queue": "loyalty_queue",
+        "type": "UsuarioBorrado",
+        "error_type": "Otro",
+        "error_message": "otro",
+        "attempts": 99,
+        "replays": 1,
+        "journey": [line["journey"][0] | {"to": "otra"}],
+        "body_controls": [["1.5", 1.5]],
+        "body_base64": "e30=",
+        "email": "ana@eco.example",
+    }
+    wrong = [(name, line | {name: value}) for name, value in edits.items()]
+    wrong += [(name, without(name)(json.dumps(line))) for name in ("id", "consumer", "failed_at")]
+    wrong += [("source_queue", '{"source_queue": "loyalty_queue", ' + json.dumps(line)[1:])]
+    for name, edited in wrong:
+        refused = replay(kit, file, good, edited)
+        assert refused.returncode == 65 and "La línea 2 de " in refused.stderr
+        assert name in refused.stderr.partition("no vale")[2]
+    above = replay(kit, file, json.dumps(line).replace('"nombre": "', '"nombre": "Doña '), line)
+    assert above.returncode == 65 and "La línea 1 de " in above.stderr
+    kit.wait_for_depth(DLQ, 2)
+    assert (kit.depth("email_queue"), kit.depth("loyalty_queue")) == (0, 0)
+
+
+def test_what_a_tool_makes_of_the_describing_fields_is_no_edit(kit, file):
+    rewrites = [
+        lambda line: {name: line[name] for name in ("id", "consumer", "failed_at", "body")},
+        lambda line: line | {"attempts": str(line["attempts"]), "replays": 0.0},
+        lambda line: line | {"error_location": "", "attributes": None, "content_encoding": ""},
+        lambda line: line | {"journey": json.dumps(line["journey"])},
+        lambda line: line | {"journey": ["@{attempt=1}"] * len(line["journey"])},
+        lambda line: line | {"error_message": line["error_message"] + "Ã³"},
+        lambda line: json.dumps(line).replace('Z", "to"', '0000+00:00", "to"'),
+    ]
+    kit.declare()
+    for _ in rewrites:
+        dead_letter(kit, "email")
+    lines = [rewrite(line) for rewrite, line in zip(rewrites, exported(kit, file))]
+    assert replay(kit, file, *lines).returncode == 0
+    edited = ["x-edited-at" in sent.headers for sent, _ in kit.messages("email_queue")]
+    assert edited == [False] * len(rewrites)
+
+
+# ---------------------------------------------------------------- large files
+
+
+def orders(count: int, text: str = "año") -> list[DeadLetter]:
+    properties = pika.BasicProperties(headers=HEADERS)
+    bodies = (json.dumps({"n": n, "text": text}, ensure_ascii=False) for n in range(count))
+    return [DeadLetter(properties, body.encode()) for body in bodies]
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-16-be"])
+@pytest.mark.parametrize("indent", [None, 2])
+def test_an_export_is_read_whole_wherever_its_chunks_end(file, monkeypatch, encoding, indent):
+    written = orders(20)
+    export.write(file, written)
+    lines = [json.loads(line) for line in file.read_bytes().splitlines()]
+    text = json.dumps(lines, indent=indent, ensure_ascii=False).replace("\n", "\r\n")
+    file.write_bytes(text.encode(encoding) + b"\x1a")
+    monkeypatch.setattr(_json_objects, "CHUNK_BYTES", 23)
+    read = export.read(file)
+    assert [read.pop(export.key_of(one)).body for one in written] == [one.body for one in written]
+
+
+@pytest.mark.parametrize("start, added", [("utf-8", "utf-16-le"), ("utf-16", "utf-8")])
+def test_a_line_that_was_appended_in_another_encoding_is_refused(file, start, added):
+    export.write(file, orders(1))
+    line = file.read_text(encoding="utf-8")
+    file.write_bytes(line.encode(start) + line.encode(added))
+    with pytest.raises(export.EditError, match="La línea 2 .* guarda el archivo en UTF-8"):
+        export.read(file)
+
+
+def test_memory_does_not_grow_with_the_export(file):
+    export.write(file, orders(400, "x" * 50_000))
+    tracemalloc.start()
+    try:
+        lines = export.read(file)
+        peak = tracemalloc.get_traced_memory()[1]
+    finally:
+        tracemalloc.stop()
+    assert len(list(lines)) == 400 and peak < file.stat().st_size / 4
+
+
+@pytest.mark.parametrize(
+    "start, why",
+    [
+        (b"Ana\n", "mal escrito"),
+        (b'{"features": "', "no es de --export"),
+        (b'{"body": "', "más de 5 millones de caracteres"),
+    ],
+)
+def test_a_huge_file_that_is_no_export_is_refused_before_its_end(file, monkeypatch, start, why):
+    monkeypatch.setattr(_json_objects, "MAX_OBJECT_CHARACTERS", 5_000_000)
+    file.write_bytes(start + b"x" * 20_000_000)
+    with file.open("rb") as stream:
+        with pytest.raises(_json_objects.BadLine, match=why):
+            list(_json_objects.read_objects(stream))
+        assert stream.tell() < 7_000_000
