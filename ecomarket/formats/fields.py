@@ -54,12 +54,24 @@ _COMMON_WRONG_NAMES = {
     "email": ("mail", "correo"),
     "user_id": ("userid", "id", "usuarioid"),
 }
+_SEPARATORS = re.compile(r"[\W_]+")
 _MAX_SHOWN_CHARACTERS = 60  # characters of a value
 PAGE = "docs/servicios/publicar-desde-fuera.md"
 
 
 class MalformedEvent(PermanentError):
     """The message is not a valid event, so no retry can help."""
+
+
+def plain_type(text: str) -> str:
+    """Return a type without capitals and separators, which do not make it another type."""
+    return _SEPARATORS.sub("", text.casefold())
+
+
+def canonical_type(text: str) -> str:
+    """Return UsuarioCreado for any spelling of it, and another type as it is written."""
+    is_user_created = text == USER_CREATED or plain_type(text) == USER_CREATED.casefold()
+    return USER_CREATED if is_user_created else text
 
 
 def as_uuid(text: str) -> uuid.UUID | None:

@@ -14,7 +14,7 @@ import re
 import uuid
 from typing import Any, TypeGuard
 
-from ecomarket.formats import cloudevents, fields, times
+from ecomarket.formats import cloudevents, fields, times, type_labels
 from ecomarket.formats.fields import PAGE, TEXT, USER_CREATED, MalformedEvent
 
 SOURCE = ""  # A flat event has no source, and every CloudEvent has one.
@@ -22,9 +22,8 @@ ENVELOPE = "event_type", "event_id", "timestamp", "specversion"  # No data can h
 MADE_UP = "sin-id-"  # the prefix of a message_id that the kit made up for a copy
 # Ledgers hold ids derived from this namespace.
 _UUID_NAMESPACE = uuid.UUID("5f1d0c52-7b0e-4c58-9a43-6e2b8d1f3a77")
-# These fields suggest an envelope, or a type under another name. A body that has one may not be a
-# UsuarioCreado.
-_NON_FLAT_FIELD = re.compile("(?i)data|data_base64|(event.?)?type|evento?|tipo")
+# A body that has one of these fields is an envelope, such as a CloudEvent without its specversion.
+_ENVELOPE_FIELD = re.compile("(?i)data|data_base64")
 _ID_RULE = (
     re.compile(rf"(?=.*\S){TEXT.pattern}"),
     'Debe ser un texto o un número entero, como "A-1"',
@@ -58,10 +57,8 @@ def is_flat(content: object, properties) -> TypeGuard[dict]:
     names = {_FIELD_BY_SPELLING.get(key.lower()) for key in content}
     if "event_type" in names:
         return True
-    if (getattr(properties, "type", None) or USER_CREATED) != USER_CREATED:
-        return False  # It may be a UsuarioCreado under another name, so it must not be skipped.
     describes_user = len(names & {"user_id", "nombre", "email"}) >= 2
-    return describes_user and not any(map(_NON_FLAT_FIELD.fullmatch, content))
+    return describes_user and not any(map(_ENVELOPE_FIELD.fullmatch, content))
 
 
 def value_of(content: dict, name: str) -> Any:
@@ -92,7 +89,7 @@ def _find_keys_for_field(content: dict, name: str) -> list[str]:
 def type_of(content: dict) -> str:
     """Return `event_type`, else UsuarioCreado. Raises MalformedEvent."""
     return (
-        _require_text_field(content, "event_type")
+        fields.canonical_type(_require_text_field(content, "event_type"))
         if _find_keys_for_field(content, "event_type")
         else USER_CREATED
     )
@@ -127,7 +124,9 @@ def id_of(content: dict, properties) -> str:
 
 
 def user_of(content: dict, properties) -> tuple[str, str, str]:
-    """Return the user's id, name and e-mail address. Raises MalformedEvent."""
+    """Return the id, name and e-mail address of a new user. Raises MalformedEvent."""
+    if not _find_keys_for_field(content, "event_type"):
+        type_labels.refuse_other_type(content, properties)
     if not id_of(content, properties):
         raise MalformedEvent(_NO_ID)
     user_id = _read_user_id(content)
@@ -150,20 +149,27 @@ def name_and_address_of(content: dict) -> dict[str, Any]:
 
 
 def time_of(content: dict, properties) -> str:
-    """Return the time in RFC 3339. One without a zone counts as UTC. Raises MalformedEvent.
+    """Return the time in RFC 3339. One without a zone gets a Z. Raises MalformedEvent.
 
     A time that cannot be read is refused only under the exact name `timestamp`."""
     timestamp = value_of(content, "timestamp")
     pattern, _ = _FIELD_RULES["timestamp"]
-    if type(timestamp) in (int, float) and 1 <= timestamp < times.MAX_TIMESTAMP:
-        return times.of_timestamp(int(timestamp))
-    if isinstance(timestamp, str) and pattern.fullmatch(f"{timestamp}Z"):
+    if time := times.of_number(timestamp):
+        return time
+    if lacks_zone(content):
         return f"{timestamp}Z"
     if isinstance(timestamp, str) and pattern.fullmatch(timestamp):
         return timestamp
     if content.get("timestamp") not in (None, ""):
         raise fields.refusal(content, "timestamp", _FIELD_RULES)
     return times.of_timestamp(getattr(properties, "timestamp", None))
+
+
+def lacks_zone(content: dict) -> bool:
+    """Return whether `timestamp` is a time without a zone. Raises MalformedEvent."""
+    timestamp = value_of(content, "timestamp")
+    pattern, _ = _FIELD_RULES["timestamp"]
+    return isinstance(timestamp, str) and bool(pattern.fullmatch(f"{timestamp}Z"))
 
 
 def _is_publisher_assigned_id(message_id: str) -> bool:

@@ -23,18 +23,30 @@ def of_timestamp(timestamp: object) -> str:
     return as_text(_EPOCH + timedelta(seconds=seconds))
 
 
+def of_number(value: object) -> str:
+    """Return seconds or milliseconds since 1970 in RFC 3339, and "" for any other value."""
+    if isinstance(value, bool) or not isinstance(value, (int, float)):
+        return ""
+    return of_timestamp(int(value)) if 1 <= value < MAX_TIMESTAMP else ""
+
+
 def clock_seconds(time: str) -> int:
     """Return the date and time as they are written, without their zone, in seconds since 1970."""
     seconds = int(time[17:19]) if time[16] == ":" else 0
     return int(_parse_without_seconds(time).replace(tzinfo=timezone.utc).timestamp()) + seconds
 
 
-def utc_day(time: str) -> str:
-    """Return the date in UTC. For `2026-01-31T23:30:00-05:00`, that is 2026-02-01."""
-    minute = _parse_without_seconds(time)
-    if minute < datetime.min.replace(tzinfo=timezone.utc):
-        return "0000-12-31"  # datetime has no year 0.
-    return minute.astimezone(timezone.utc).date().isoformat()
+def local_day(time: str) -> str:
+    """Return the date in this computer's zone. In Mexico, `2026-02-01T01:30:00Z` is 2026-01-31."""
+    try:
+        return _parse_without_seconds(time).astimezone().date().isoformat()
+    except (OverflowError, OSError, ValueError):  # the year 0 or, on Windows, one before 1970
+        return written_day(time)
+
+
+def written_day(time: str) -> str:
+    """Return the date as it is written, whatever its zone."""
+    return _parse_without_seconds(time).date().isoformat()
 
 
 def _parse_without_seconds(time: str) -> datetime:

@@ -242,4 +242,4 @@ def test_other_data_in_place_of_the_format_is_not_dropped_in_silence():
 def test_the_first_hour_of_year_1_east_of_greenwich_has_a_day(event_format):
     event = events.user_created("Ana", "ana@eco.example", event_format)
     body = events.encode(event._replace(time="0001-01-01T00:00:00+01:00"))
-    assert events.decode(body).day == "0000-12-31"
+    assert events.decode(body).day == "0001-01-01"

@@ -7,8 +7,9 @@ from datetime import datetime
 import pika
 import pytest
 
-from ecomarket import events
+from ecomarket import events, mail
 from ecomarket.dead_letters import DeadLetter
+from tests.support.time_zones import JAPAN, MEXICO, in_zone
 
 UUID = "01890a5d-ac96-774b-bcce-b302099a8057"
 ANA = {"nombre": "Ana Peña", "email": "ana@eco.com"}
@@ -51,7 +52,7 @@ def test_one_uuid_under_two_spellings_agrees_however_it_is_written():
 
 def test_an_unreadable_time_under_another_spelling_is_ignored():
     event = read(TYPED | {"id": 7, "Timestamp": "26/12/2026"}, timestamp=1792625400)
-    assert event.day == "2026-10-21"
+    assert event.time == "2026-10-21T23:30:00.000Z"
 
 
 def test_an_empty_spelling_does_not_disagree_with_another():
@@ -100,17 +101,110 @@ def test_an_event_id_is_not_taken_for_the_id_of_a_user_or_of_a_cloudevent():
 
 
 @pytest.mark.parametrize(
-    "timestamp, day",
+    "timestamp, in_mexico, in_japan",
     [
-        ("2026-10-21T23:30:00.123456", "2026-10-21"),
-        ("2026-10-21 23:30:00", "2026-10-21"),
-        ("2026-10-21T23:30:00-05:00", "2026-10-22"),
-        (1792625400.5, "2026-10-21"),
-        (1792625400500, "2026-10-21"),
+        ("2026-10-21T23:30:00.123456", "2026-10-21", "2026-10-21"),
+        ("2026-10-21 23:30:00", "2026-10-21", "2026-10-21"),
+        ("2026-10-21T00:30:00", "2026-10-21", "2026-10-21"),
+        ("2026-10-21T00:30:00Z", "2026-10-20", "2026-10-21"),
+        ("2026-10-21T23:30:00-05:00", "2026-10-21", "2026-10-22"),
+        (1792625400.5, "2026-10-21", "2026-10-22"),
+        (1792625400500, "2026-10-21", "2026-10-22"),
     ],
 )
-def test_a_timestamp_without_a_zone_keeps_its_day(timestamp, day):
-    assert read(FULL | {"timestamp": timestamp}).day == day
+def test_the_day_is_local_but_a_timestamp_without_a_zone_keeps_its_own(
+    timestamp, in_mexico, in_japan
+):
+    event = read(FULL | {"timestamp": timestamp})
+    order = read(FULL | {"timestamp": timestamp, "event_type": "PedidoCreado"})
+    for zone, day in (MEXICO, in_mexico), (JAPAN, in_japan):
+        with in_zone(zone):
+            assert event.day == event._replace(nombre="Eva").day == day
+            assert events.completed(order, pika.BasicProperties()).day == day
+
+
+@pytest.mark.parametrize("event_format", ["cloudevents", "flat", "course"])
+def test_an_evening_sign_up_of_the_kit_is_of_that_day_in_each_format(event_format):
+    made = events.user_created("Ana", "ana@eco.com", event_format)
+    body = events.encode(made._replace(time="2026-03-03T01:30:00.000Z"))
+    *_, of_outbox = events.as_message(made.id, body)
+    with in_zone(MEXICO):
+        for properties in events.properties(made, 2), pika.BasicProperties(**of_outbox):
+            assert events.decode(body, properties).day == "2026-03-02"
+
+
+def test_the_date_of_an_e_mail_claims_no_zone_that_its_event_lacks():
+    message = mail.message_for(read(FULL), lambda _: ("Hola", "Hola"), mail.SENDER)
+    assert b"Date: Wed, 21 Oct 2026 23:30:00 -0000" in message
+
+
+@pytest.mark.parametrize("kind", ["usuario_creado", "usuariocreado", "USUARIO.CREADO"])
+def test_capitals_and_separators_make_no_other_type_and_no_other_event(kind):
+    assert read(FULL | {"event_type": kind}) == read(FULL)
+    user = ANA | {"user_id": 7}
+    expected = read(user)
+    for event in (
+        read(user | {"event_type": kind}),
+        read(user | {"event_name": kind}),
+        read(user | {"type": kind}),
+        read(user, type=kind),
+    ):
+        assert (event.type, event.key) == ("UsuarioCreado", expected.key)
+
+
+@pytest.mark.parametrize(
+    "label",
+    [
+        "event_name",
+        "eventName",
+        "event-kind",
+        "event.type",
+        "type",
+        "@type",
+        "kind",
+        "action",
+        "operation",
+        "op",
+        "messageType",
+        "routing_key",
+        "detail-type",
+        "evento",
+        "tipo",
+        "tipo_evento",
+        "tipoDeEvento",
+        "nombre_del_evento",
+        "acción",
+        "operacion",
+    ],
+)
+def test_a_type_under_another_label_is_a_dead_letter_that_names_it(label):
+    user = ANA | {"user_id": 7}
+    for fields, headers in (
+        (user | {label: "baja"}, None),
+        (user | {"metadata": {label: "baja"}}, None),
+        (user, {label: "baja"}),
+    ):
+        with pytest.raises(events.MalformedEvent, match=f'"{label}" es "baja", y sin event_type'):
+            read(fields, headers=headers)
+    assert read(FULL | {label: "premium"}, headers={label: "premium"}) == read(FULL)
+
+
+@pytest.mark.parametrize("more", [{"name": "user.deleted"}, {"estado": "Eliminado"}])
+def test_a_deletion_is_no_sign_up_under_any_label(more):
+    with pytest.raises(events.MalformedEvent, match="no se sabe si el evento es un alta"):
+        read({"user_id": 7, "email": "ana@eco.com"} | more)
+
+
+def test_fields_that_describe_the_user_leave_it_a_sign_up():
+    more = {"user_type": "premium", "tipo_documento": "DNI", "status": "active", "mensaje": "Hola"}
+    failed = {"x-error-type": "OSError", "x-source-queue": "email_queue"}
+    assert read(ANA | {"user_id": 7} | more, headers=failed).type == "UsuarioCreado"
+
+
+def test_an_event_in_doubt_keeps_its_id_when_it_is_mended():
+    fields = ANA | {"user_id": 7, "event_id": "A-1", "tipo": "premium"}
+    in_doubt = DeadLetter(pika.BasicProperties(message_id="m-1"), json.dumps(fields).encode())
+    assert in_doubt.id == read(fields | TYPED, message_id="m-1").id
 
 
 def test_an_event_of_another_type_is_no_user_created_whatever_its_fields():
@@ -150,8 +244,10 @@ def test_a_bare_user_under_another_message_type_is_a_dead_letter_and_is_not_skip
         (FULL | {"EventType": "UsuarioBorrado"}, 'y EventType es "UsuarioBorrado"'),
         (FULL | {"specversion": "1.0"}, "faltan id, source y type"),
         (FULL | {"specversion": None}, "faltan specversion"),
-        (ANA | {"user_id": 7, "type": "UsuarioBorrado"}, "faltan specversion"),
-        (ANA | {"user_id": 7, "tipo": "UsuarioBorrado"}, "faltan specversion"),
+        (ANA | {"user_id": 7, "type": "UsuarioBorrado"}, '"type" es "UsuarioBorrado"'),
+        (ANA | {"user_id": 7, "tipo": "UsuarioBorrado"}, '"tipo" es "UsuarioBorrado"'),
+        (ANA | {"user_id": 7, "event": {"name": "baja"}}, '"event" es un objeto'),
+        (ANA | {"user_id": 7, "type": "premium", "data": {}}, "faltan specversion"),
     ],
 )
 def test_a_refusal_says_what_is_wrong(fields, words):

@@ -1,0 +1,54 @@
+"""Find out whether a flat event without `event_type` names its type in some other way.
+
+Such an event counts as a sign-up, so one about a deleted user would get a welcome e-mail. It cannot
+be skipped either, because `tipo: "premium"` may describe a new user. A person has to decide.
+"""
+
+import re
+from collections.abc import Iterator
+
+from ecomarket.formats.fields import USER_CREATED, MalformedEvent, canonical_type, plain_type, shown
+
+# All patterns are for text without capitals and separators.
+_ACT = "evento?|evt|action|acci[oó]n|operation|operaci[oó]n|op|command|comando|topic"
+_SUBJECT = f"{_ACT}|message|mensaje|msg|notification|notificaci[oó]n|change|cambio|detail"
+_ASPECT = "type|tipo|kind|name|nombre|class|clase|key|code|c[oó]digo"
+_LABEL = re.compile(
+    f"x?(?:type|tipo|kind|routingkey|pattern|{_ACT}"
+    f"|(?:{_SUBJECT})(?:{_ASPECT})|(?:{_ASPECT})(?:del?|of)?(?:{_SUBJECT}))"
+)
+# These values are no sign-up under any label, not even under `name`, `subject` or `status`.
+_OTHER_TYPE = re.compile(
+    "(?:users?|usuarios?)?(?:deleted|removed|updated|borrado|eliminado|actualizado|modificado)"
+    "(?:event)?"
+)
+_METADATA = re.compile("meta|metadata|metadatos|headers?|cabeceras?")
+
+
+def refuse_other_type(content: dict, properties) -> None:
+    """Raise MalformedEvent if the body or the properties may name a type that is no sign-up."""
+    for place, label, value in _labelled_values(content, properties):
+        if value in (None, "") or canonical_type(str(value)) == USER_CREATED:
+            continue
+        if _LABEL.fullmatch(plain_type(label)) or _OTHER_TYPE.fullmatch(plain_type(str(value))):
+            raise MalformedEvent(
+                f"{place} {shown(label)} es {shown(value)}, y sin event_type no se sabe si el"
+                f' evento es un alta: añade "event_type", con "{USER_CREATED}" o con su tipo'
+            )
+
+
+def _labelled_values(content: dict, properties) -> Iterator[tuple[str, str, object]]:
+    """Yield each value of a message, after what an error calls its place, and its label."""
+    yield "la propiedad", "type", getattr(properties, "type", None)
+    for label, value in content.items():
+        yield "el campo", label, _without_contents(value)
+        if isinstance(value, dict) and _METADATA.fullmatch(plain_type(label)):
+            yield from (("el campo", key, _without_contents(value[key])) for key in value)
+    for label, value in (getattr(properties, "headers", None) or {}).items():
+        if isinstance(label, str) and _LABEL.fullmatch(plain_type(label)):
+            yield "la cabecera", label, _without_contents(value)
+
+
+def _without_contents(value: object) -> object:
+    """Empty an object or a list, which may be nested too deeply for str()."""
+    return type(value)() if isinstance(value, (dict, list)) else value
