@@ -20,7 +20,7 @@ from common import ConfirmedChannel
 from ecomarket import CONSUMERS, EXCHANGE, routing_key
 from ecomarket.events import encode, properties
 from ecomarket.forecast import Forecast
-from ecomarket.simulation import HEADER, NAMES, SELECTORS
+from ecomarket.simulation import HEADER, NAMES, SELECTORS, effect_of
 from events_publisher_levels import answered, event_for, flags
 from terminal.ownership import DeclareAllOrNone
 from terminal.tally import Tally
@@ -70,6 +70,7 @@ def address(options, key=""):
 def main(argv=None):
     options = parsed(argv)
     names: dict[str, str] = {}
+    effect = effect_of(options.mode, options.times, options.seconds)
     tally = Tally(options)
     forecast = Forecast(options)  # It says what to expect, and when.
     declare_queues = DeclareAllOrNone(options.settings)  # of the consumers
@@ -82,7 +83,7 @@ def main(argv=None):
             options.settings, options.timeout, declare=declare) as channel:
         tally.channel = channel
         for event_id, outcome in publish(channel, options, names, forecast):
-            tally.add(event_id, outcome, options.mode, names[event_id])
+            tally.add(event_id, outcome, effect, names[event_id])
     forecast.show(tally.counts["confirmed"])
     if (options.mode in SELECTORS and tally.counts["confirmed"]
             and not forecast.reaches_nobody()):

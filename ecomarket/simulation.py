@@ -38,6 +38,20 @@ def numbered(count: int) -> Iterator[tuple[str, str]]:
         yield f"{name} {number}", f"{name.lower()}{number}@eco.example"
 
 
+def effect_of(mode: str, times: int, seconds: float) -> str:
+    """Return what an event of this mode does, in few enough words for its line."""
+    return {
+        "transient": ALWAYS,
+        "flaky": "falla una vez" if times == 1 else f"falla {times} veces",
+        "permanent": "no tiene arreglo",
+        "malformed": "no es un evento",
+        "crash": "mata al proceso",
+        "slow": f"tarda {seconds:g} s",
+        "duplicate": "llega dos veces",
+        "unroutable": "no tiene cola",
+    }.get(mode, mode)  # A student may add a mode.
+
+
 def selector_of(error_type: str, error_message: str) -> str:
     """Return the selector of a simulated failure that always recurs, and "" for any other."""
     if (error_type, error_message) == (SimulatedFailure.__name__, ALWAYS):

@@ -38,6 +38,19 @@ def test_what_the_simulator_foretells_happens(kit, flags, failures, ending, dead
     kit.wait_for_depth("dead_letter_queue", dead_letters)
 
 
+@pytest.mark.parametrize(
+    "flags, effect",
+    [
+        ("--count 1", "falla siempre"),
+        ("--mode flaky --times 2", "falla 2 veces"),
+        ("--mode slow --seconds 0.5", "tarda 0.5 s"),
+        ("--mode duplicate", "llega dos veces"),
+    ],
+)
+def test_the_line_of_an_event_says_what_it_will_do(kit, flags, effect):
+    assert f" · {effect} · " in kit.call_ok(SIMULATOR, *flags.split()).stdout
+
+
 def test_nothing_is_foretold_of_events_that_no_queue_has(kit, tmp_path):
     returned = kit.call_ok(SIMULATOR, "--mode", "unroutable").stdout
     unsent = without_broker(tmp_path).call(SIMULATOR, "--timeout", "1").stdout

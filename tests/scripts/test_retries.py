@@ -343,5 +343,5 @@ def test_simulated_users_differ_within_a_run_and_between_runs(kit):
     )
     users = [events.decode(body) for _, body in kit.messages("email_queue")]
     assert len({user.nombre for user in users}) == len({user.email for user in users}) == 4
-    assert all(f" · id {user.id[-8:]} · transient · {user.nombre}\n" in shown for user in users)
+    assert all(f" · id {user.id[-8:]} · falla siempre · {user.nombre}\n" in shown for user in users)
     assert max(len(line) for line in shown.splitlines() if " · id " in line) < 80
