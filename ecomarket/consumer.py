@@ -30,7 +30,7 @@ from ecomarket import (
 )
 from ecomarket.database import problem
 from ecomarket.events import USER_CREATED, InvalidUser, completed, decode, id_of, prepare_copy
-from ecomarket.formats.fields import shown
+from ecomarket.formats.fields import plain_type, shown
 from ecomarket.ledger import Ledger
 from terminal.cli import state_dir
 from terminal.config import Settings
@@ -60,6 +60,7 @@ class Consumer(Subscriber):
         summary: summary(db) returns a line about all events so far, which is printed as they come.
         declare: declare(channel, settings) declares the consumer's queues on each connection.
         types: The types of event that the handler gets. Any other event is skipped and acked.
+            Letter case and separators do not count, and the handler gets the spelling given here.
         outbox: The name of a table of `tables`, with the columns event_id and body. An OutboxSender
             publishes each event that the handler stores there, once its transaction is committed.
 
@@ -102,6 +103,7 @@ class Consumer(Subscriber):
         self._sender: OutboxSender | None = None
         self._declare_queues = declare
         self._types = {types} if isinstance(types, str) else set(types)
+        self._type_by_plain_name = {plain_type(name): name for name in sorted(self._types)}
         self._skipped_types: set[str] = set()
         self._ephemeral = options.ephemeral or in_class
         self._exchange = settings.exchange  # an ephemeral queue is bound to it
@@ -181,8 +183,11 @@ class Consumer(Subscriber):
         delivery.event = event
         delivery.event_id = event.id
         if event.type not in self._types:
-            delivery.outcome = "skipped"
-            return f"evento de tipo {event.type}: no es para este consumidor"
+            if not (listed_type := self._type_by_plain_name.get(plain_type(event.type))):
+                delivery.outcome = "skipped"
+                return f"evento de tipo {event.type}: no es para este consumidor"
+            event = event._replace(type=listed_type)
+            delivery.event = event
         if event.type != USER_CREATED:
             event = completed(event, delivery.properties)
             delivery.event = event

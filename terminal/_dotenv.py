@@ -71,13 +71,18 @@ def read(folder: Path) -> Dotenv:
             _note_bad_line(found, number, line.original.string, problem)
             continue
         found.problems.pop(name, None)  # The last line for a name counts.
-        if name not in NAMES:
+        if name not in NAMES and name != "TZ":  # docker-compose.yml passes TZ to its services.
             # It may be a URL with a password, or a line of a private key.
             found.unused[number] = name if name.isidentifier() and len(name) <= 40 else ""
         if name in NAMES and re.search(r"[\x07-\x0d]", value):
             warn(
                 f"{name}, en .env, tiene un carácter de control, como el que da \\t o \\n entre"
                 " comillas dobles: si es una ruta de Windows, ponla entre comillas simples."
+            )
+        if name in NAMES and re.match(r"[^=]*=[ \t]+#", line.original.string):
+            warn(
+                f"{name}, en .env, empieza por #, y eso es su valor, igual que para docker compose:"
+                " si es un comentario, ponlo en otra línea."
             )
         in_single_quotes = re.match(r"[^=]*=\s*'", line.original.string)  # taken literally
         values[name] = value if in_single_quotes else _expand_variables(value, values)

@@ -36,6 +36,8 @@ COMMAND = re.compile(rf"\b({'|'.join(SCRIPTS)}|kit\.py)((?: [\w{{}}\"@/-]+(?:\.\
 OTHER_COMMAND = re.compile(r"(docker|firewall-cmd|socketfilterfw)\b[^\n,;]*|--format=")
 # Not each program that imports these modules prints these flags. Each flag is for the one named.
 MEANT_FOR = {
+    ("dead_letter_admin/_json_objects.py", "--export"): "dead_letter_consumer.py",
+    ("terminal/tally.py", "--rebuild"): "events_publisher_levels.py",
     ("dead_letter_admin/export.py", "--export"): "dead_letter_consumer.py",
     ("dead_letter_admin/filters.py", "--summary"): "dead_letter_consumer.py",
     ("ecomarket/dead_letters.py", "--queue"): "dead_letter_consumer.py",

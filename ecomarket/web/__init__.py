@@ -10,5 +10,4 @@ _origins    says which web pages may call
 from ecomarket.web._messages import Refusal as Refusal
 from ecomarket.web._messages import Request as Request
 from ecomarket.web._messages import Response as Response
-from ecomarket.web._messages import Routes as Routes
 from ecomarket.web._server import serving as serving

@@ -1,6 +1,7 @@
 """Read the JSON of a body. No refusal quotes the body, which may hold a password."""
 
 import json
+import re
 from typing import Any
 
 from ecomarket.web._messages import Refusal
@@ -20,7 +21,8 @@ def parse_json(body: bytes) -> Any:
     try:
         return json.loads(_decode(body))
     except json.JSONDecodeError as error:
-        advice = _QUOTES_ADVICE if "{" in error.doc and '"' not in error.doc else _ADVICE
+        has_lost_quotes = re.match(r"""\s*'?\{\s*\w[^"]*\Z""", error.doc)
+        advice = _QUOTES_ADVICE if has_lost_quotes else _ADVICE
         raise _refusal(
             f"hay un error de sintaxis en la línea {error.lineno}, columna {error.colno}; {advice}"
         ) from None

@@ -14,8 +14,10 @@ pytestmark = pytest.mark.any_broker
 
 def test_a_service_that_dies_does_not_make_its_outbox_look_empty(kit):
     scripts = Desk(kit).scripts
-    # There is no broker at that port, and the unknown format makes the service print a warning.
-    scripts.environment.update(RABBITMQ_URL="amqp://guest:guest@127.0.0.1:1/%2F", EVENT_FORMAT="x")
+    # There is no broker at that port, and the unknown filter makes Python print a warning.
+    scripts.environment.update(
+        RABBITMQ_URL="amqp://guest:guest@127.0.0.1:1/%2F", PYTHONWARNINGS="x"
+    )
     examples = ExampleRunner(scripts, is_consuming=lambda pid: False)
     try:
         examples.handlers["register"]({"nombre": "Luis"})
@@ -46,7 +48,7 @@ def test_a_subscriber_that_is_alive_but_not_subscribed_is_not_called_running(kit
     scripts = Desk(kit).scripts
     with socket.create_server(("127.0.0.1", 0)) as silent:
         url = f"amqp://guest:guest@127.0.0.1:{silent.getsockname()[1]}/%2F"
-        scripts.environment.update(RABBITMQ_URL=url, EVENT_FORMAT="x")  # It prints a warning.
+        scripts.environment.update(RABBITMQ_URL=url, PYTHONWARNINGS="x")  # It prints a warning.
         with pytest.raises(KitError, match="cupones no llegó a suscribirse"):
             ExampleRunner(scripts, lambda pid: False).handlers["subscribe"](
                 {"subscriber": "cupones"}

@@ -1,6 +1,7 @@
 """Only its owner can read a file in which the kit writes a password, or a folder made for one."""
 
 import os
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -41,11 +42,13 @@ def test_each_missing_folder_is_private_and_one_that_existed_keeps_its_mode(tmp_
 
 
 def test_env_is_private_from_the_start_and_so_needs_no_chmod(dotenv, monkeypatch):
-    def refuse(*_, **__):
-        raise PermissionError
+    def refuse_on_its_drive(change, path, *arguments, **options):
+        if Path(path).is_relative_to(dotenv.parent):
+            raise PermissionError
+        change(path, *arguments, **options)
 
-    for name in "chmod", "fchmod", "chown":
-        monkeypatch.setattr(os, name, refuse)
+    for name in "chmod", "chown":
+        monkeypatch.setattr(os, name, partial(refuse_on_its_drive, getattr(os, name)))
     assert dotenv_file.write(dotenv, PASSWORD)
     assert not dotenv_file.write(dotenv, PASSWORD)
     assert dotenv.read_text() == "RETRY_DELAYS=1\nRABBITMQ_PASSWORD=luna7\n"

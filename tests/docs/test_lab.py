@@ -91,8 +91,8 @@ def test_the_readme_shows_what_the_scripts_print(kit, record):
     kit = kit.with_api().using(delays=DEFAULTS["RETRY_DELAYS"])
     lab = Lab(kit, record)
     play(lab, README, DEMOS, chosen=lambda part: "\nTerminal 1:\n" in part)
-    assert len(lab.recorded) > 5 and kit.report("email_consumer_simple.py") == {"emails": 1}
-    assert kit.report("loyalty_consumer_simple.py") == {"accounts": 1, "points": 100}
+    assert len(lab.recorded) > 5 and kit.report("email_consumer_simple.py") == {"emails": 2}
+    assert kit.report("loyalty_consumer_simple.py") == {"accounts": 2, "points": 200}
     for command in clean_up_of(README):
         kit.run_ok(*command.split())
     kit.run_ok("setup_queues.py", "--check")

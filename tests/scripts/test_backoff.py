@@ -9,6 +9,7 @@ import pytest
 
 from common import connection
 from common.settings import Settings
+from terminal.urls import BrokerUrl
 from tests.support.fault_proxy import Proxy
 from tests.support.signups import register, start_service, without_broker
 
@@ -77,7 +78,7 @@ def test_an_event_that_never_left_is_called_unsent_but_not_when_it_is_resumed(tm
 
 
 def test_what_a_refused_login_has_kept_from_leaving_is_not_counted_as_sent(kit):
-    offline = kit.using(url="amqp://127.0.0.1:9")
+    offline = kit.using(url=BrokerUrl(kit.url).with_address("127.0.0.1", 9))
     offline.call(*LEVEL_3, "--count", "2", "--timeout", "1")
     stranger = kit.using(url=kit.url.replace("guest:guest", "guest:wrong"))
     resumed = stranger.call(PUBLISHER, "--resume")

@@ -5,6 +5,7 @@ import json
 import pika
 import pytest
 
+from terminal.urls import BrokerUrl
 from tests.support.dead_letters import DLQ, objects
 from tests.support.refusals import DEAD, PUBLISHER, SETUP, SIMULATOR, USER
 from tools.system.ports import free_port
@@ -121,7 +122,7 @@ def test_a_dead_letter_fails_again_until_it_is_mended_and_is_then_done_once(
 def test_a_simple_consumer_reads_the_flat_format_of_each_publisher_and_of_resume(kit):
     kit.declare()
     flat = ("--format", "flat")
-    offline = kit.using(url=f"amqp://127.0.0.1:{free_port()}")
+    offline = kit.using(url=BrokerUrl(kit.url).with_address("127.0.0.1", free_port()))
     assert offline.call(PUBLISHER, "--level", "3", *USER, *flat, "--timeout", "1").returncode == 69
     commands = [
         (PUBLISHER, "--resume"),
@@ -143,10 +144,10 @@ def test_a_simple_consumer_reads_the_flat_format_of_each_publisher_and_of_resume
 def test_event_format_does_what_its_flag_does_and_the_flag_takes_precedence(kit, command):
     kit.call_ok(*command, EVENT_FORMAT="flat")
     kit.call_ok(*command, "--format", "cloudevents", EVENT_FORMAT="flat")
-    mistyped = kit.call_ok(*command, EVENT_FORMAT="plano")
-    assert "EVENT_FORMAT no vale" in mistyped.stderr
+    mistyped = kit.call(*command, EVENT_FORMAT="plano")
+    assert mistyped.returncode == 78 and "EVENT_FORMAT no vale" in mistyped.stderr
     is_flat = ["event_type" in json.loads(body) for _, body in kit.messages(QUEUE)]
-    assert is_flat == [True, False, False]
+    assert is_flat == [True, False]
 
 
 # ---------------------------------------------------------------- their exchange

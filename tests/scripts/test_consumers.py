@@ -11,7 +11,7 @@ import time
 import uuid
 from collections import Counter
 from contextlib import closing
-from datetime import datetime
+from datetime import date, datetime
 from email.utils import format_datetime
 
 import pika
@@ -204,7 +204,7 @@ def test_a_report_is_read_from_disk_without_a_broker(kit):
     for script in SCRIPTS.values():
         kit.call_ok(script, "--limit", "4")
     kit = kit.using(url=NO_BROKER)
-    day = events.now()[:10]
+    day = date.today().isoformat()
     assert kit.report(EMAIL) == {"emails": 4}
     assert kit.report(LOYALTY) == {"accounts": 4, "points": 400}
     assert kit.report(ANALYTICS) == {"events": 4, "by_type": {"UsuarioCreado": 4},

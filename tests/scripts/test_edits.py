@@ -8,6 +8,7 @@ from contextlib import closing
 import pytest
 
 from ecomarket import events
+from terminal.urls import BrokerUrl
 from tests.support.edited_kit import LOYALTY, EditedKit
 
 pytestmark = pytest.mark.slow
@@ -207,8 +208,9 @@ def test_what_a_copy_stored_in_format_9_is_reported_and_stays_done(edited, kit, 
 def test_a_field_survives_the_outbox_the_retries_and_a_replay(edited, kit, event_format):
     publisher = "events_publisher_levels.py"
     edited.edit(publisher, "email, options.format)", "email, options.format, tel={'móvil': [5]})")
+    nowhere = BrokerUrl(kit.url).with_address("127.0.0.1", 9)
     user = "--level=3", "--nombre=Ana", "--email=a@eco.com", f"--format={event_format}"
-    edited.run(publisher, *user, "--timeout=1", "--url=amqp://127.0.0.1:9", code=69)
+    edited.run(publisher, *user, "--timeout=1", "--url", nowhere, code=69)
     edited.run(publisher, "--resume")
     edited.edit(LOYALTY, "{event.nombre}", "{event.data['telefono']}")
     edited.run(LOYALTY, "--limit", "4")
@@ -225,6 +227,16 @@ def test_flat_events_of_a_second_type_are_not_taken_for_duplicates(edited, kit):
     printed = edited.run(LOYALTY, "--limit", "5")
     assert "procesados 2, duplicados 1, de otro tipo 1, a dead_letter_queue 1" in printed
     assert "falta event_id" in printed
+
+
+def test_a_listed_type_is_one_type_however_it_is_spelt(edited, kit):
+    edited.edit(LOYALTY, "declare=declare", "declare=declare, types=['PagoAceptado']")
+    edited.edit(LOYALTY, "{event.nombre}", "{event.type}")
+    for spelling in "pago.aceptado", "PagoAceptado", "PAGO_ACEPTADO", "pago.rechazado":
+        kit.publish(json.dumps({"event_type": spelling, "event_id": 1, "user_id": 7}).encode())
+    printed = edited.run(LOYALTY, "--limit", "4")
+    assert "procesados 1, duplicados 2, de otro tipo 1" in printed
+    assert "activada para PagoAceptado" in printed
 
 
 def test_own_delays_are_declared_checked_and_freed(edited, kit):

@@ -314,7 +314,8 @@ def test_bad_input_gets_one_sentence_which_is_also_printed_and_stores_nothing(
 
 
 def test_a_body_that_has_its_quotes_is_not_blamed_on_the_terminal(shared):
-    assert "PowerShell" not in request(shared[1], *body('{"email": }'))[1]["error"]
+    for text in '{"email": }', str(JUAN):
+        assert "PowerShell" not in request(shared[1], *body(text))[1]["error"]
 
 
 def test_a_refusal_shows_no_password_of_the_request(shared):

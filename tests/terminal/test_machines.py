@@ -105,7 +105,7 @@ def test_docker_compose_gets_the_password_that_the_scripts_read(
         monkeypatch.setattr(module, "ROOT", tmp_path)
     assert compose.docker_compose(["config", "--format", "json", "-o", "read.json"], 60) is None
     read = json.loads((tmp_path / "read.json").read_bytes())["services"]["rabbitmq"]["environment"]
-    assert read["RABBITMQ_DEFAULT_PASS"] == "pa$$word"  # so compose writes one $
+    assert read["KIT_PASSWORD"] == "pa$$word"  # so compose writes one $
 
 
 @pytest.mark.windows(reason="Windows encodes the environment in its own way")

@@ -126,6 +126,13 @@ def test_a_line_of_an_env_file_may_have_more_than_its_name_and_value(folder, lin
     assert config.load().queue_type == "classic"
 
 
+def test_a_comment_that_is_the_value_of_a_setting_is_pointed_out(folder, capsys):
+    (folder / ".env").write_text("STATE_DIR= # nota\nRABBITMQ_PASSWORD=#a\nTZ=UTC\n")
+    config.load()
+    [warning] = capsys.readouterr().err.splitlines()
+    assert "STATE_DIR, en .env, empieza por #" in warning
+
+
 def test_a_file_that_notepad_named_env_txt_is_pointed_out_and_not_read(folder, capsys):
     (folder / ".env.txt").write_text("QUEUE_TYPE=classic\n", encoding="utf-8")
     assert config.load().queue_type == "quorum"

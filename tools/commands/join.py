@@ -53,6 +53,7 @@ def main(url: str, management_url: str | None, yes: bool) -> int:
         clock = describe_clock_skew(url, management_url)
         raise environment.VenvError(f"{problem}\n{clock}".strip()) from None
     settings = config.load({URL_SETTING: url, MANAGEMENT_URL_SETTING: management_url or ""})
+    management_url = settings.management_url  # It has no final /api.
     log_in(settings, url)
     if clock := describe_clock_skew(url, management_url):
         console.print_line(clock, "warn")
