@@ -37,7 +37,7 @@ _LOCK_TIMEOUT_S = 0.5  # for forget_start_at_exit()
 
 
 class ReusedId(PermanentError):
-    """An event has the id of one that is done, but is about another person."""
+    """An event has the id of one that is done, but another person or another type."""
 
 
 class Ledger(StateFile, SQLiteLedger):
@@ -91,9 +91,8 @@ class Ledger(StateFile, SQLiteLedger):
         [stored] = self.execute("SELECT person FROM done WHERE event_id = ?", key).fetchone()
         if stored not in (None, person):
             raise ReusedId(
-                f"el id {shown(event.id)} ya se usó con otra persona; haz que el publicador no"
-                " repita los ids. Para procesar este evento, dale un id nuevo en el archivo de"
-                " dead_letter_consumer.py --export, y envíalo con --replay --from"
+                f"el id {shown(event.id)} ya se usó con otra persona o con otro tipo de evento:"
+                " publícalo de nuevo con un id propio, y con otro user_id si también se repite"
             )
         return False
 
@@ -126,8 +125,8 @@ class Ledger(StateFile, SQLiteLedger):
 
 
 def _person_of(event: Event) -> int:
-    """Return a checksum of the event's user. It is signed, so that SQLite stores it in 4 bytes."""
-    user = f"{event.user_id}\n{event.nombre}\n{event.email}".lower()
+    """Return a checksum of the event's user and type. Being signed, it takes 4 bytes in SQLite."""
+    user = f"{event.type}\n{event.user_id}\n{event.nombre}\n{event.email}".lower()
     return zlib.crc32(user.encode("utf-8", "surrogatepass")) - 2**31
 
 

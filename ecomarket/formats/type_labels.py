@@ -7,6 +7,7 @@ be skipped either, because `tipo: "premium"` may describe a new user. A person h
 import re
 from collections.abc import Iterator
 
+from common.retry import without_history
 from ecomarket.formats.fields import USER_CREATED, MalformedEvent, canonical_type, plain_type, shown
 
 # All patterns are for text without capitals and separators.
@@ -44,7 +45,7 @@ def _labelled_values(content: dict, properties) -> Iterator[tuple[str, str, obje
         yield "el campo", label, _without_contents(value)
         if isinstance(value, dict) and _METADATA.fullmatch(plain_type(label)):
             yield from (("el campo", key, _without_contents(value[key])) for key in value)
-    for label, value in (getattr(properties, "headers", None) or {}).items():
+    for label, value in without_history(getattr(properties, "headers", None) or {}).items():
         if isinstance(label, str) and _LABEL.fullmatch(plain_type(label)):
             yield "la cabecera", label, _without_contents(value)
 

@@ -373,7 +373,7 @@ def test_an_event_of_long_ago_is_still_a_duplicate(kit):
     assert kit.report(LOYALTY) == {"accounts": 1, "points": 100}
 
 
-def test_a_user_with_the_number_of_another_is_a_dead_letter_that_its_advice_mends(kit, tmp_path):
+def test_a_user_with_the_number_of_another_is_a_dead_letter_that_its_advice_mends(kit):
     kit.declare()
     for nombre in "Ana", "Luis", "Ana":
         user = {"id": 1, "nombre": nombre, "email": f"{nombre}@eco.example"}
@@ -381,12 +381,8 @@ def test_a_user_with_the_number_of_another_is_a_dead_letter_that_its_advice_mend
     printed = kit.call_ok(EMAIL, "--limit", "3").stdout
     assert "procesados 1, duplicados 1, a dead_letter_queue 1" in printed
     assert "ya se usó con otra persona" in printed
-    export = tmp_path / "dead.jsonl"
-    kit.call_ok("dead_letter_consumer.py", "--export", str(export))
-    line = json.loads(export.read_bytes())
-    line["body_json"]["id"] = 2
-    export.write_text(json.dumps(line), encoding="utf-8")
-    kit.call_ok("dead_letter_consumer.py", "--replay", "--from", str(export))
+    [(_, body)] = kit.messages("dead_letter_queue")
+    kit.publish(json.dumps(json.loads(body) | {"id": 2}).encode(), queue="email_queue")
     assert "correo enviado a Luis@eco.example" in kit.call_ok(EMAIL, "--limit", "1").stdout
     assert (kit.report(EMAIL), kit.depth("dead_letter_queue")) == ({"emails": 2}, 0)
 
