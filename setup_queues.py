@@ -45,6 +45,7 @@ def main(argv=None):
     settings = options.settings
     if options.show == "mermaid":
         return reports.print_mermaid(settings)
+    settings.require("state_dir", "management_url")
     refuse_in_class(settings)
     if options.watch:
         return reports.watch(settings)

@@ -176,6 +176,10 @@ def _follows_from_edits(name: str, line: Line, found: DeadLetter) -> bool:
     if name == "type":
         corrected = DeadLetter(found.properties, line.body)
         return line.fields[name] in (corrected.event.type, found.properties.type)
+    if name == "error_message":  # It quotes the wrong value.
+        old, new = found.error_message.split('"'), str(line.fields[name]).split('"')
+        body = line.body.decode(errors="replace")
+        return old[::2] == new[::2] and all(part in old or part in body for part in new[1::2])
     if name == "body_controls":
         with suppress(ValueError, RecursionError):
             controls = build_control_values(_exact_json.loads(line.body.decode()))

@@ -53,7 +53,9 @@ def admit(ledger: Ledger, name: str, queue: str, is_ephemeral: bool) -> str:
     file = Path(sys.argv[0]).resolve()
     file = file.relative_to(ROOT) if file.is_relative_to(ROOT) else file
     this = _Script(name, console.clean(file.as_posix()), queue)
-    if not is_ephemeral and (owner := next(_other_owners_of_queue(this, ledger.path.parent), None)):
+    if owner := next(_other_owners_of_queue(this, ledger.path.parent), None):
+        if is_ephemeral:
+            return queue
         raise ConfigError(
             f"{queue} es la cola de {owner.name}, y {name} le quitaría sus eventos: cambia QUEUE,"
             f" en {this.place_of(queue)}, para darle su propia cola."
@@ -63,10 +65,11 @@ def admit(ledger: Ledger, name: str, queue: str, is_ephemeral: bool) -> str:
         "INSERT OR IGNORE INTO kit_scripts (rowid, file, queue) VALUES (1, ?, ?)", *first[1:]
     )
     original, *copies = (_Script(name, *row) for row in ledger.execute(_ROWS).fetchall())
-    if this.queue == original.queue:
-        return ""
     stored_copy = next((one for one in copies if one.file == this.file or one.queue == queue), None)
-    if this.file != original.file and (ROOT / original.file).exists():
+    is_copy = this.file != original.file and (ROOT / original.file).exists()
+    if this == original or (is_copy and queue == original.queue):
+        return ""
+    if is_copy:
         if not is_ephemeral:
             raise ConfigError(
                 f"{file.name} se llama {name}, como {Path(original.file).name}, y cada uno se"
@@ -74,7 +77,7 @@ def admit(ledger: Ledger, name: str, queue: str, is_ephemeral: bool) -> str:
                 f" {this.place_of(name)}, para darle su propio nombre."
             )
         return (stored_copy or this).queue
-    if stored_copy:
+    if stored_copy and queue != original.queue:
         return stored_copy.queue
     ledger.execute("UPDATE kit_scripts SET file = ?, queue = ? WHERE rowid = 1", *this[1:])
     return ""

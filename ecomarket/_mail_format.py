@@ -8,7 +8,7 @@ import re
 from collections.abc import Callable
 from datetime import datetime, timedelta
 from email.header import Header
-from email.utils import format_datetime, formataddr, parseaddr
+from email.utils import format_datetime, formataddr
 from functools import lru_cache
 
 from terminal import console
@@ -17,6 +17,7 @@ from ecomarket import _mail_origin
 from ecomarket.events import Event
 from ecomarket.formats.fields import USER_CREATED, UUID, shown
 from ecomarket.formats.times import clock_seconds
+from terminal.config import split_sender
 
 Compose = Callable[[Event], tuple[str, str]]  # It returns the subject and the text.
 _SHOP = "Ecomarket"  # the name of a sender that has none
@@ -70,11 +71,6 @@ def _mime_message(event: Event, sender: str, encoded_subject: str, text: str, nu
     )
     lines = b"\n".join(text.encode(errors="replace").splitlines()) + b"\n"
     return (head.encode("ascii") + binascii.b2a_qp(lines, istext=True)).replace(b"\n", b"\r\n")
-
-
-def split_sender(sender: str) -> tuple[str, str]:
-    """Return the name and the address of `Name <address>`. A bare address has the name ""."""
-    return parseaddr(sender) if sender.endswith(">") else ("", sender)
 
 
 @lru_cache  # Every message of a consumer has the same sender.

@@ -18,6 +18,7 @@ The fraction of its done_at says for whom else it is done:
 
 import sqlite3
 import time
+import unicodedata
 import zlib
 from collections.abc import Callable
 from contextlib import closing, suppress
@@ -126,8 +127,9 @@ class Ledger(StateFile, SQLiteLedger):
 
 def _person_of(event: Event) -> int:
     """Return a checksum of the event's user and type. Being signed, it takes 4 bytes in SQLite."""
-    user = f"{event.type}\n{event.user_id}\n{event.nombre}\n{event.email}".lower()
-    return zlib.crc32(user.encode("utf-8", "surrogatepass")) - 2**31
+    user = f"{event.type}\n{event.user_id}\n{event.nombre.strip()}\n{event.email}"
+    plain = unicodedata.normalize("NFC", user).lower()  # An accent has two spellings in Unicode.
+    return zlib.crc32(plain.encode("utf-8", "surrogatepass")) - 2**31
 
 
 def _row_key(event: Event, scope: str) -> bytearray | str:

@@ -3,9 +3,9 @@
 A parser raises ValueError for any other value, and ADVICE says what to write instead.
 """
 
+import email.utils
 import re
 from collections.abc import Collection
-from email.utils import getaddresses
 from urllib.parse import SplitResult, unquote
 
 from terminal import url_parts
@@ -61,7 +61,7 @@ ADVICE = {  # what to write instead of a value that is not valid
     " final, y en ellos / se escribe %2F, # es %23, ? es %3F, [ es %5B y ] es %5D; ejemplo:"
     " smtp://127.0.0.1:1025",
     "SMTP_FROM": "escribe una sola dirección de correo, sin ñ ni tildes, y si quieres un nombre"
-    " delante, entre comillas dobles si lleva comas; ejemplo: Tienda Verde <hola@eco.example>",
+    " delante; ejemplo: Tienda Verde <hola@eco.example>",
     "EVENT_FORMAT": "escribe cloudevents, flat o course",
 }
 
@@ -97,17 +97,26 @@ def parse_smtp_url(text: str) -> str:
     return text
 
 
+def split_sender(sender: str) -> tuple[str, str]:
+    """Return the name and the address of `Name <address>`. A bare address has the name "".
+
+    parseaddr() would cut a name at a comma or a colon, unless it is in quotes."""
+    name, bracket, address = sender.rpartition("<")
+    if not (bracket and address.endswith(">")):
+        return "", sender
+    return email.utils.unquote(name.strip()), address.removesuffix(">")
+
+
 def parse_sender(text: str) -> str:
     """Validate SMTP_FROM. A domain without a dot, as in root@localhost, is left to the server."""
     if not text:
         return text
     if len(text) > MAX_SENDER_LETTERS or not text.isprintable():
         raise ValueError(text)
-    [(_, address)] = getaddresses([text])  # Several addresses raise ValueError too.
+    name, address = split_sender(text)
     part = r'[^\s@<>,;:"()\\]+'
-    # The parser skips what it does not understand, so the address must be the one that was written.
-    is_as_written = text == address or text.endswith(f"<{address}>")
-    if not (is_as_written and address.isascii() and re.fullmatch(f"{part}@{part}", address)):
+    has_second_address = not text.startswith('"') and re.search("[@<>]", name)
+    if has_second_address or not (address.isascii() and re.fullmatch(f"{part}@{part}", address)):
         raise ValueError(text)
     return text
 

@@ -11,31 +11,45 @@ from common.retry import without_history
 from ecomarket.formats.fields import USER_CREATED, MalformedEvent, canonical_type, plain_type, shown
 
 # All patterns are for text without capitals and separators.
-_ACT = "evento?|evt|action|acci[oó]n|operation|operaci[oó]n|op|command|comando|topic"
+_ACT = "evento?|evt|suceso|action|acci[oó]n|operation|operaci[oó]n|op|command|comando|topic"
 _SUBJECT = f"{_ACT}|message|mensaje|msg|notification|notificaci[oó]n|change|cambio|detail"
 _ASPECT = "type|tipo|kind|name|nombre|class|clase|key|code|c[oó]digo"
 _LABEL = re.compile(
-    f"x?(?:type|tipo|kind|routingkey|pattern|{_ACT}"
-    f"|(?:{_SUBJECT})(?:{_ASPECT})|(?:{_ASPECT})(?:del?|of)?(?:{_SUBJECT}))"
+    f"x?(?:type(?:name)?|tipo|kind|routingkey|pattern|{_ACT}"
+    f"|(?:{_SUBJECT})(?:{_ASPECT}){{1,2}}|(?:{_ASPECT})(?:del?|of)?(?:{_SUBJECT}))"
+)
+_USER = "users?|usuarios?|accounts?|cuentas?"
+_CHANGE = (
+    "deleted?|removed?|updated?|deactivated?|disabled"
+    "|(?:borrad|eliminad|actualizad|modificad|desactivad)[oa]|dadodebaja"
 )
 # These values are no sign-up under any label, not even under `name`, `subject` or `status`.
 _OTHER_TYPE = re.compile(
-    "(?:users?|usuarios?)?(?:deleted|removed|updated|borrado|eliminado|actualizado|modificado)"
-    "(?:event)?"
+    f"(?:.*(?:{_USER}))?(?:{_CHANGE})(?:event)?(?:v[0-9]+)?|(?:{_CHANGE}|baja(?:de)?)(?:{_USER})"
 )
-_METADATA = re.compile("meta|metadata|metadatos|headers?|cabeceras?")
+_FLAG = re.compile(f"(?:is)?(?:{_CHANGE})")  # such as "deleted": true
+_METADATA = re.compile("meta|metadata|metadatos|headers?|cabeceras?|contexto?")
+_MAX_TYPE_LENGTH = 255  # as in the AMQP property
 
 
 def refuse_other_type(content: dict, properties) -> None:
     """Raise MalformedEvent if the body or the properties may name a type that is no sign-up."""
     for place, label, value in _labelled_values(content, properties):
-        if value in (None, "") or canonical_type(str(value)) == USER_CREATED:
-            continue
-        if _LABEL.fullmatch(plain_type(label)) or _OTHER_TYPE.fullmatch(plain_type(str(value))):
+        if isinstance(value, bytes):  # Some clients write a header so.
+            value = value.decode(errors="replace")
+        if _names_other_type(plain_type(label), value):
             raise MalformedEvent(
                 f"{place} {shown(label)} es {shown(value)}, y sin event_type no se sabe si el"
                 f' evento es un alta: añade "event_type", con "{USER_CREATED}" o con su tipo'
             )
+
+
+def _names_other_type(label: str, value: object) -> bool:
+    text = str(value)[:_MAX_TYPE_LENGTH]
+    if value in (None, "") or canonical_type(text) == USER_CREATED:
+        return False
+    is_flag = value is True and _FLAG.fullmatch(label)
+    return bool(is_flag or _LABEL.fullmatch(label) or _OTHER_TYPE.fullmatch(plain_type(text)))
 
 
 def _labelled_values(content: dict, properties) -> Iterator[tuple[str, str, object]]:
@@ -46,7 +60,7 @@ def _labelled_values(content: dict, properties) -> Iterator[tuple[str, str, obje
         if isinstance(value, dict) and _METADATA.fullmatch(plain_type(label)):
             yield from (("el campo", key, _without_contents(value[key])) for key in value)
     for label, value in without_history(getattr(properties, "headers", None) or {}).items():
-        if isinstance(label, str) and _LABEL.fullmatch(plain_type(label)):
+        if isinstance(label, str):
             yield "la cabecera", label, _without_contents(value)
 
 

@@ -175,6 +175,9 @@ def test_capitals_and_separators_make_no_other_type_and_no_other_event(kind):
         "nombre_del_evento",
         "acción",
         "operacion",
+        "suceso",
+        "typeName",
+        "event_type_name",
     ],
 )
 def test_a_type_under_another_label_is_a_dead_letter_that_names_it(label):
@@ -189,15 +192,33 @@ def test_a_type_under_another_label_is_a_dead_letter_that_names_it(label):
     assert read(FULL | {label: "premium"}, headers={label: "premium"}) == read(FULL)
 
 
-@pytest.mark.parametrize("more", [{"name": "user.deleted"}, {"estado": "Eliminado"}])
+@pytest.mark.parametrize(
+    "more",
+    [
+        {"name": "user.deleted"},
+        {"estado": "Eliminado"},
+        {"subject": "ecomarket.user.deactivated.v1"},
+        {"verb": "delete"},
+        {"asunto": "baja_de_usuario"},
+        {"deleted": True},
+        {"context": {"event": "UserDeleted"}},
+    ],
+)
 def test_a_deletion_is_no_sign_up_under_any_label(more):
     with pytest.raises(events.MalformedEvent, match="no se sabe si el evento es un alta"):
         read({"user_id": 7, "email": "ana@eco.com"} | more)
 
 
+def test_a_deletion_is_no_sign_up_under_any_header():
+    with pytest.raises(events.MalformedEvent, match='la cabecera "__TypeId__"'):
+        read(ANA | {"user_id": 7}, headers={"__TypeId__": "com.eco.UserDeleted"})
+
+
 def test_fields_that_describe_the_user_leave_it_a_sign_up():
     more = {"user_type": "premium", "tipo_documento": "DNI", "status": "active", "mensaje": "Hola"}
-    failed = {"x-error-type": "OSError", "x-source-queue": "email_queue"}
+    more |= {"deleted": False, "prioridad": "baja", "updated": "2026-01-31"}
+    failed = {"x-error-type": "OSError", "x-source-queue": "email_queue", "x-routing-key": "altas"}
+    failed |= {"__TypeId__": "java.util.HashMap", "eventType": b"UsuarioCreado"}
     assert read(ANA | {"user_id": 7} | more, headers=failed).type == "UsuarioCreado"
 
 

@@ -13,7 +13,8 @@ from pathlib import Path
 from xml.etree import ElementTree
 
 from tests.guards.guard import Guard
-from tests.support.paths import NOT_SOURCE, ROOT, write_module
+from tests.support.paths import ROOT, write_module
+from tests.support.releases import NOT_SOURCE
 from tools.brokers.node import Node
 from tools.commands.test import SHARED_NODE
 from tools.system import processes

@@ -263,6 +263,18 @@ def test_an_edit_that_cannot_be_applied_is_named_and_nothing_is_sent(kit, file):
     assert (kit.depth("email_queue"), kit.depth("loyalty_queue")) == (0, 0)
 
 
+def test_a_replace_all_that_also_changes_the_quotation_in_the_error_is_replayed(kit, file):
+    kit.declare()
+    user = {"user_id": 7, "nombre": "Ana", "email": "ana.eco.com"}
+    kit.publish(json.dumps(user).encode(), queue="loyalty_queue")
+    kit.call_ok("loyalty_consumer_simple.py", "--limit", "1")
+    [line] = exported(kit, file)
+    assert "ana.eco.com" in line["error_message"]
+    assert replay(kit, file, json.dumps(line).replace("ana.eco.com", "ana@eco.com")).returncode == 0
+    [(_, body)] = kit.messages("loyalty_queue")
+    assert json.loads(body)["email"] == "ana@eco.com"
+
+
 def test_what_a_tool_makes_of_the_describing_fields_is_no_edit(kit, file):
     rewrites = [
         lambda line: {name: line[name] for name in ("id", "consumer", "failed_at", "body")},

@@ -140,9 +140,19 @@ def test_a_copy_of_a_consumer_that_is_not_in_consumers_cannot_take_its_queue(edi
     start_and_stop(edited, "sms.py")
     edited.edit("sms.py", '"sms"', '"push"', save_as="push.py")
     assert "sms_queue es la cola de sms" in edited.run("push.py", *ONE, code=78)
+    edited.run("push.py", "--ephemeral", "--idle-timeout", "0.1")
     start_and_stop(edited, "sms.py")
     edited.edit("sms.py", '"sms_queue"', '"texts_queue"')  # The original gives its queue up.
     start_and_stop(edited, "push.py")
+
+
+@pytest.mark.parametrize("changes", [OWN_QUEUE, ('"loyalty"', '"sms"')])
+def test_an_original_that_has_renamed_its_file_is_still_guarded_from_its_copies(edited, changes):
+    (edited.folder / LOYALTY).rename(edited.folder / "lealtad.py")
+    start_and_stop(edited, "lealtad.py")
+    edited.edit("lealtad.py", *changes, save_as="mine.py")
+    assert "de mine.py" in edited.run("mine.py", *ONE, code=78)
+    start_and_stop(edited, "lealtad.py")
 
 
 def test_a_copy_that_keeps_both_is_another_process_of_the_consumer(edited, kit):

@@ -29,6 +29,7 @@ def run(arguments: Namespace) -> int:
 def main(yes: bool, full: bool) -> int:
     """Play the acts; at a terminal Enter leads from one to the next, with `yes` nothing does."""
     pauses = not yes and cli.at_terminal() and sys.stdout.isatty()
+    config.load().require("event_format", "management_url")  # The scripts of its acts read these.
     discovery.stop_it_on_signals()
     with (
         discovery.find_or_start(yes, DELAYS) as url,

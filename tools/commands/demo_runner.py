@@ -18,6 +18,7 @@ RUN_TIMEOUT_S = 60
 EXIT_TIMEOUT_S = 15
 CHECK_TIMEOUT_S = 20
 POLL_S = 0.1
+NO_MAIL = "--smtp-url", "", "--smtp-from", ""  # No e-mail of the demo leaves the machine.
 COLOURS = ("38;5;31", "38;5;133", "38;5;130", "38;5;63", "38;5;28", "38;5;37", "38;5;168")
 NAME_WIDTH = 9
 TIMESTAMP_PREFIX = re.compile(r"^\d\d:\d\d:\d\d ")
@@ -128,7 +129,7 @@ class DemoRunner:
         colour = COLOURS[len(self._scripts) % len(COLOURS)]
         script = DemoScript(
             name,
-            (*arguments, "--smtp-url", ""),  # no mail leaves the machine
+            (*arguments, *NO_MAIL),
             self._environment,
             colour,
             None if self._full else words,
@@ -163,7 +164,7 @@ class DemoRunner:
     def capture_script_output(self, name: str, *arguments: str) -> str:
         """Run a script without showing it and return its stdout."""
         done = subprocess.run(
-            [sys.executable, str(ROOT / f"{name}.py"), *arguments],
+            [sys.executable, str(ROOT / f"{name}.py"), *arguments, *NO_MAIL],
             cwd=ROOT,
             env=self._environment,
             stdin=subprocess.DEVNULL,
