@@ -7,6 +7,7 @@ import hashlib
 import re
 from collections.abc import Callable
 from datetime import datetime, timedelta
+from email.charset import BASE64, Charset
 from email.header import Header
 from email.utils import format_datetime, formataddr
 from functools import lru_cache
@@ -21,6 +22,8 @@ from terminal.config import split_sender
 
 Compose = Callable[[Event], tuple[str, str]]  # It returns the subject and the text.
 _SHOP = "Ecomarket"  # the name of a sender that has none
+_UTF8_IN_BASE64 = Charset("utf-8")
+_UTF8_IN_BASE64.header_encoding = BASE64  # Otherwise each text is encoded twice, to compare.
 _EPOCH = datetime(1970, 1, 1)
 _ADDRESS = re.compile(r"[\w.!#$%&'*+/=?^`{|}~-]{1,64}@[\w.-]{1,252}", re.ASCII)
 # A subject that fits on its line, and that no reader takes for encoded words
@@ -110,7 +113,7 @@ def _encoded_words(text: str, header: str) -> str:
 
     No part of an encoded name can be read as an address. EmailMessage is not used, because it takes
     a name apart when it folds a line (github.com/python/cpython/issues/121284)."""
-    return Header(text.encode(errors="replace"), "utf-8", 76, header).encode()
+    return Header(text.encode(errors="replace"), _UTF8_IN_BASE64, 76, header).encode()
 
 
 def as_text(message: bytes) -> list[str]:

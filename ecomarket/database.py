@@ -62,6 +62,15 @@ class StateFile(SharedFile):
             ) from None
         super().open(tables)
 
+    def add_missing_column(self, table: str, column: str, column_type: str) -> None:
+        """Migrate a table of an earlier format. Its stored rows get NULL in the new column."""
+        query = "SELECT 1 FROM pragma_table_info(?) WHERE name = ?"
+        if not self.execute(query, table, column).fetchall():
+            self.execute("BEGIN IMMEDIATE")
+            if not self.execute(query, table, column).fetchall():  # Another process may be faster.
+                self.execute(f"ALTER TABLE {table} ADD COLUMN {column} {column_type}")
+            self.execute("COMMIT /* migration */")  # A handler's COMMIT must not reuse it.
+
     def explain(self, error: sqlite3.Error) -> BaseException:
         return problem(self.path, error)
 

@@ -61,18 +61,8 @@ class Ledger(StateFile, SQLiteLedger):
         self.scope = ""  # An event is done once in each scope (_copied_scripts.py).
         self.slowest_handler_s = 0.0  # For so long, no other process could write.
         super().__init__(path, TABLE + tables, stop_wanted)
-        if not (for_report or self._has_persons()):
-            self._migrate_to_format_10()
-
-    def _has_persons(self) -> bool:
-        return ("person",) in self.execute("SELECT name FROM pragma_table_info('done')").fetchall()
-
-    def _migrate_to_format_10(self) -> None:
-        self.begin()
-        if not self._has_persons():  # Another process may have been faster.
-            self.execute("ALTER TABLE done ADD COLUMN person INTEGER")
-            self.execute("DROP TABLE IF EXISTS kit_clock")
-        self.commit()
+        if not for_report:
+            self.add_missing_column("done", "person", "INTEGER")
 
     def handle(self, event: Event, handler: Callable[[Event, sqlite3.Connection], str]) -> str:
         began_at = time.monotonic()

@@ -24,17 +24,14 @@ from ecomarket.events import Event, id_of, properties, stored
 TABLE = """CREATE TABLE IF NOT EXISTS unconfirmed
     (event_id TEXT UNIQUE NOT NULL, body BLOB NOT NULL);
 CREATE TABLE IF NOT EXISTS envelopes
-    (event_id TEXT PRIMARY KEY, exchange TEXT, routing_key TEXT, properties BLOB, mandatory INTEGER)
-    WITHOUT ROWID;
+    (event_id TEXT PRIMARY KEY, exchange TEXT, routing_key TEXT, properties BLOB, mandatory INTEGER,
+    vhost TEXT) WITHOUT ROWID;
 CREATE TRIGGER IF NOT EXISTS envelope_goes_with_its_row AFTER DELETE ON unconfirmed
-    BEGIN DELETE FROM envelopes WHERE event_id = old.event_id; END;
-CREATE TABLE IF NOT EXISTS vhosts (event_id TEXT PRIMARY KEY, vhost TEXT NOT NULL) WITHOUT ROWID;
-CREATE TRIGGER IF NOT EXISTS vhost_goes_with_its_row AFTER DELETE ON unconfirmed
-    BEGIN DELETE FROM vhosts WHERE event_id = old.event_id; END;"""
+    BEGIN DELETE FROM envelopes WHERE event_id = old.event_id; END;"""
 
-_ROWS_AT_ONCE = 199  # SQLite before 3.32 takes at most 999 values in a statement.
+_ROWS_AT_ONCE = 166  # SQLite before 3.32 takes at most 999 values in a statement.
 _ROWS = """SELECT event_id, body, exchange, routing_key, properties, mandatory, vhost
-    FROM unconfirmed LEFT JOIN envelopes USING (event_id) LEFT JOIN vhosts USING (event_id)"""
+    FROM unconfirmed LEFT JOIN envelopes USING (event_id)"""
 
 
 class _KeptMessage(Message):
@@ -55,6 +52,7 @@ class Outbox(StateFile):
 
     def __init__(self, state_dir: Path):
         super().__init__(state_dir / "publisher.db", TABLE)
+        self.add_missing_column("envelopes", "vhost", "TEXT")
         self.vhost: str | None = None
         # The rows that left() has read and that no new message has taken over, by their event's id
         self._rows_read: dict[str, list[str]] = {}
@@ -94,8 +92,7 @@ class Outbox(StateFile):
             except sqlite3.IntegrityError:
                 pass  # An id is taken, and SQLite has added none of the rows.
             else:
-                self._insert("envelopes", [_envelope_of(message) for message in messages])
-                self._record_vhost(messages)
+                self._insert_envelopes(messages)
                 return
         for message in messages:
             self._add_under_free_id(message)
@@ -114,16 +111,10 @@ class Outbox(StateFile):
             self.db.execute("DELETE FROM envelopes WHERE event_id = ?", [message.outbox_id])
         else:
             self._insert("unconfirmed", [(message.outbox_id, message.body)])
-        self._insert("envelopes", [_envelope_of(message)])
-        self._record_vhost([message])
+        self._insert_envelopes([message])
 
-    def _record_vhost(self, messages: list[Message]) -> None:
-        if self.vhost is not None:
-            values = ", ".join(["(?1, ?)"] * len(messages))
-            self.db.execute(
-                f"INSERT OR REPLACE INTO vhosts (vhost, event_id) VALUES {values}",
-                [self.vhost, *(message.outbox_id for message in messages)],
-            )
+    def _insert_envelopes(self, messages: list[Message]) -> None:
+        self._insert("envelopes", [(*_envelope_of(message), self.vhost) for message in messages])
 
     def _row_of(self, message: Message) -> tuple[Any, ...] | None:
         return self.db.execute(f"{_ROWS} WHERE event_id = ?", [message.outbox_id]).fetchone()
@@ -148,7 +139,7 @@ class Outbox(StateFile):
 
     def count_other_vhosts(self) -> dict[str, int]:
         """Return how many rows messages() leaves out, by the name of their vhost."""
-        query = "SELECT vhost, count(*) FROM vhosts WHERE vhost != ? GROUP BY vhost"
+        query = "SELECT vhost, count(*) FROM envelopes WHERE vhost != ? GROUP BY vhost"
         with state_errors(self.path):
             return dict(self.db.execute(query, [self.vhost]))
 

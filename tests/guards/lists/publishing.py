@@ -280,7 +280,7 @@ GUARDS = [
     Guard(
         promise="A message is resumed with the exchange, key and properties that it had.",
         file="ecomarket/outbox.py",
-        text='self._insert("envelopes", [_envelope_of(message) for message in messages])',
+        text="self._insert_envelopes(messages)",
         broken="pass",
         test=RESUME + "test_a_message_is_resumed_with_its_key_and_all_its_properties",
     ),
