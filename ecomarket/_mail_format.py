@@ -26,8 +26,8 @@ _UTF8_IN_BASE64 = Charset("utf-8")
 _UTF8_IN_BASE64.header_encoding = BASE64  # Otherwise each text is encoded twice, to compare.
 _EPOCH = datetime(1970, 1, 1)
 _ADDRESS = re.compile(r"[\w.!#$%&'*+/=?^`{|}~-]{1,64}@[\w.-]{1,252}", re.ASCII)
-# A subject that fits on its line, and that no reader takes for encoded words
-_PLAIN_SUBJECT = re.compile(r"(?!.*=\?)[ -~]{0,69}")
+# A text that fits on its line, and that no reader takes for encoded words
+_PLAIN_TEXT = re.compile(r"(?!.*=\?)[ -~]{0,69}")
 
 
 def message_for(event: Event, compose: Compose, sender: str) -> bytes:
@@ -48,7 +48,7 @@ def message_for(event: Event, compose: Compose, sender: str) -> bytes:
                 subject = _replace_line_breaks(subject)
             case _:
                 raise TypeError("la función del correo debe devolver dos textos: asunto, texto")
-        if not _PLAIN_SUBJECT.fullmatch(subject):
+        if not _PLAIN_TEXT.fullmatch(subject):
             subject = _encoded_words(subject, "Subject")
         # Each function writes another e-mail. A lambda that is made again has the same code.
         writers = [getattr(each, "__code__", None) for each, _ in [*messages, (compose, sender)]]
@@ -63,10 +63,9 @@ def _mime_message(event: Event, sender: str, encoded_subject: str, text: str, nu
     `number` tells apart the e-mails that this consumer writes for the event."""
     date = format_datetime(_EPOCH + timedelta(seconds=clock_seconds(event.time)))
     zone = "-0000" if event.time[-1] in "zZ" else event.time[-6:].replace(":", "")
-    name = _encoded_words(_replace_line_breaks(event.nombre), "To")
     head = (
         f"From: {_from_header(sender)}\n"
-        f"To: {name}\n <{event.email}>\n"
+        f"To: {_mailbox(event.nombre, event.email)}\n"
         f"Subject: {encoded_subject}\nDate: {date[:-5]}{zone}\n"
         f"Message-ID: <{_message_id(event, number)}@ecomarket.example>\nMIME-Version: 1.0\n"
         'Content-Type: text/plain; charset="utf-8"\n'
@@ -79,8 +78,13 @@ def _mime_message(event: Event, sender: str, encoded_subject: str, text: str, nu
 @lru_cache  # Every message of a consumer has the same sender.
 def _from_header(sender: str) -> str:
     name, address = split_sender(sender)
-    if _PLAIN_SUBJECT.fullmatch(name):
-        return formataddr((name or _SHOP, address))
+    return _mailbox(name or _SHOP, address)
+
+
+def _mailbox(name: str, address: str) -> str:
+    """Return `Name <address>` for the header From or To."""
+    if _PLAIN_TEXT.fullmatch(name):
+        return formataddr((name, address))
     return f"{_encoded_words(_replace_line_breaks(name), 'From')}\n <{address}>"
 
 
