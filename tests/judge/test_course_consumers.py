@@ -2,11 +2,13 @@
 
 import json
 import re
+import shutil
+from dataclasses import replace
 
 import pytest
 
 from tests.support import handout_project
-from tests.support.grading import checked, judge_of
+from tests.support.grading import checked, judge_of, outcome
 from tests.support.handout_project import ACK, ADDRESS, BIND_DEAD_LETTERS, REJECT
 from tests.support.pages import read
 from tests.support.paths import ROOT
@@ -81,6 +83,14 @@ def test_a_mistake_with_messages_fails_its_stage(kit, consumer, stage, why, old,
 def test_a_dead_letter_queue_that_another_script_may_bind_neither_passes_nor_fails(kit, consumer):
     result = stage_of_variant(kit, consumer, 8, BIND_DEAD_LETTERS, "")
     assert not result.failure and "no declara" in result.unchecked
+
+
+def test_the_kits_template_passes_although_it_asks_whether_its_queue_exists(kit, tmp_path):
+    for package in "common", "terminal", "ecomarket":
+        shutil.copytree(ROOT / package, tmp_path / package)
+    text = read(ROOT / "docs" / "coupon_consumer.py")
+    judge = replace(judge_of(kit.url, tmp_path / "coupon_consumer.py", text), course=True)
+    assert outcome(judge)[0] is None
 
 
 def test_a_folder_is_graded_by_stages_unless_a_challenge_is_chosen(consumer):

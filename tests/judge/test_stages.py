@@ -12,11 +12,17 @@ from textwrap import dedent
 import pytest
 from pika.exceptions import AMQPError
 
-from tests.judge.variants import BLOCKING
-from tests.support.grading import checked, judge_of, outcome
+from tests.judge.variants import BLOCKING, OPEN
+from tests.support.grading import checked, judge_of, judged, outcome
 from tests.support.pages import blocks, read
 from tests.support.paths import ROOT
-from tests.support.student_programs import changed, page_of_solutions, skeleton_with, stage_solution
+from tests.support.student_programs import (
+    changed,
+    page_of_solutions,
+    skeleton_with,
+    solution,
+    stage_solution,
+)
 from tests.support.waiting import wait_until
 from tools.judge import reference, stages
 from tools.judge.declarations import DeclarationTracker
@@ -155,6 +161,78 @@ VARIANTS = {
     ),
 }
 
+DECLARE = 'channel.queue_declare("mine", durable=True)'
+BIND_MINE = 'channel.queue_bind("mine", "user_events")'
+ASK = 'channel.queue_declare("mine", passive=True)'
+ASK_OTHER = ASK.replace("mine", "other")
+NEW_CHANNEL = "channel = connection.channel(); channel.confirm_delivery()"
+NEW_CONNECTION = (
+    "connection.close(); time.sleep(4); connection = pika.BlockingConnection("
+    f'pika.URLParameters(os.environ["RABBITMQ_URL"])); {NEW_CHANNEL}'
+)
+RECONNECTS_AFTER_ANY_ERROR = ("AMQPConnectionError", "AMQPError")
+
+
+def catching(request, then=NEW_CHANNEL):
+    """A BlockingConnection raises the error a second time, when it next processes events."""
+    return f"""try: {request}
+        except pika.exceptions.ChannelClosedByBroker:
+            try: connection.process_data_events()
+            except pika.exceptions.ChannelClosedByBroker: pass
+            {then}"""
+
+
+def before(line, added):
+    return line, f"{added}\n        {line}"
+
+
+# name -> (the stages that are checked, the failure, changes of BLOCKING)
+AFTER_A_404 = {
+    "opens a new channel": ((1, 2, 5), None, before(DECLARE, catching(ASK))),
+    "connects again after a pause": ((2, 3), None, before(DECLARE, catching(ASK, NEW_CONNECTION))),
+    "asks for an exchange": (
+        (3,),
+        None,
+        before(DECLARE, catching('channel.exchange_declare("other", passive=True)')),
+    ),
+    "tries to consume first": ((3,), None, before(DECLARE, catching(SUBSCRIBE))),
+    "asks last on a spare channel": (
+        (2, 5),
+        None,
+        before(
+            "channel.start_consuming()",
+            catching(ASK_OTHER.replace("channel", "connection.channel()"), "pass"),
+        ),
+    ),
+    "recovers and has another fault": (
+        (4,),
+        "4 no ack",
+        before(DECLARE, catching(ASK)),
+        (ACK, "pass"),
+    ),
+    "does not repeat the refused binding": (
+        (2,),
+        "2 unbound",
+        (BIND_MINE, "pass"),
+        before(DECLARE, catching(BIND_MINE)),
+    ),
+    "crashes": ((2,), "2 refused", (DECLARE, ASK)),
+    "crashes with its queue bound": ((2,), "2 refused", (SUBSCRIBE, ASK_OTHER)),
+    "hangs": ((2,), "2 refused", (SUBSCRIBE, catching(ASK_OTHER, "time.sleep(999)"))),
+    "loops": ((2,), "2 refused", (SUBSCRIBE, ASK_OTHER), RECONNECTS_AFTER_ANY_ERROR),
+    "loops on each event": (
+        (4,),
+        "4 refused",
+        (ACK, f"{ASK_OTHER}; {ACK}"),
+        RECONNECTS_AFTER_ANY_ERROR,
+    ),
+    "publishes to a missing exchange": (
+        (2,),
+        "2 refused",
+        before(DECLARE, catching('channel.basic_publish("other", "", b"")')),
+    ),
+}
+
 
 def test_the_teachers_page_shows_the_solutions_that_the_hints_give():
     assert SOLUTIONS["python"] == dedent(reference.PYTHON.code_for_stage(8)) + "\n"
@@ -220,6 +298,25 @@ def test_programs_of_other_styles_get_their_verdicts_and_warnings(kit, tmp_path)
             name: (failure, sorted(warnings))
             for name, (_, failure, warnings, *_) in VARIANTS.items()
         }
+
+
+@pytest.mark.any_broker
+@pytest.mark.parametrize("name", AFTER_A_404)
+def test_a_404_fails_only_a_program_that_does_not_recover(kit, tmp_path, name):
+    numbers, failure, *changes = AFTER_A_404[name]
+    judge = judge_of(kit.url, tmp_path / "mío.py", changed(BLOCKING, changes))
+    assert outcome(judge, numbers)[0] == failure
+
+
+@pytest.mark.any_broker
+def test_a_404_that_the_program_recovers_from_breaks_no_rule_of_a_challenge(kit, tmp_path):
+    asks = """connection = pika.Connection(pika.URLParameters(URL))
+    try:
+        connection.channel().queue_declare("other", passive=True)
+    except pika.exceptions.ChannelClosedByBroker:
+        channel = connection.channel()
+"""
+    assert judged(kit.url, changed(solution(1), ((OPEN, asks),)), 1, tmp_path).verdict == "valid"
 
 
 def test_a_retry_queue_that_is_not_durable_is_a_warning_where_the_broker_allows_it(kit, tmp_path):

@@ -51,6 +51,8 @@ class DeclarationTracker:
                 )
             case Exchange.Declare(passive=False):
                 self._exchanges.setdefault(str(request.exchange), str(request.type))
+            case Queue.Bind() if self._binding_from_request(request).target not in self.queues:
+                pass  # the broker answers 404, and the client may go on without the binding
             case Queue.Bind() | Exchange.Bind():
                 if (binding := self._binding_from_request(request)) not in self._bindings:
                     self._bindings.append(binding)

@@ -12,10 +12,12 @@ from pika.frame import decode_frame
 from pika.spec import Basic, Exchange, Queue
 
 from terminal._safe_deletion import dead_letters_at_least_once
+from tools.judge._recovery import RecoveryTracker, is_recoverable
 from tools.judge.declarations import SERVER_NAMED_PREFIX
 from tools.trace.topology import DIRECT_REPLY_TO
+from tools.wire.channels import field_as_text
 from tools.wire.events import WireEvent
-from tools.wire.proxy import AmqpProxy
+from tools.wire.proxy import CLOSE_METHODS, AmqpProxy, ProxiedConnection
 from tools.wire.relay_process import BODY, METHOD
 
 EXCHANGE_FIELDS = {
@@ -31,7 +33,8 @@ KEY_FIELDS = {"routing_key", "x-dead-letter-routing-key"}
 class PrefixingProxy(AmqpProxy):
     """A proxy that prefixes the names that a client sends, and strips those it receives.
 
-    `on_request` gets each AMQP method of the client, without the prefix.
+    `on_request` gets each AMQP method of the client, without the prefix. A 404 that the client may
+    recover from waits in `recovery`, and becomes the `refusal` only through uphold_not_found().
     """
 
     rewrites_names = True
@@ -51,11 +54,23 @@ class PrefixingProxy(AmqpProxy):
         self.unanswered: set[int] = set()  # channels with a request that waits for the broker
         self._prefix = prefix
         self._on_request = on_request
-        super().__init__(target, on_message, on_event)
+        self.recovery = RecoveryTracker()
+
+        def track_and_report(event: WireEvent) -> None:
+            self.recovery.on_wire_event(event)
+            on_event(event)
+
+        super().__init__(target, on_message, track_and_report)
 
     def cut_connections(self) -> None:
         super().cut_connections()
         self.unanswered.clear()
+        self.recovery = RecoveryTracker()  # the client starts again, and repeats its steps
+
+    def uphold_not_found(self) -> None:
+        """Count as a refusal the 404 that the client has not recovered from, if there is one."""
+        if pending := self.recovery.pending:
+            self.refusal = pending.text
 
     def rewrite_for_broker(self, frame: bytes) -> bytes:
         if frame[0] != METHOD or frame[1:3] == b"\0\0":
@@ -89,6 +104,15 @@ class PrefixingProxy(AmqpProxy):
         fields = vars(received.method if frame[0] == METHOD else received.properties)
         fields.update(self._strip_prefix(fields))
         return received.marshal()
+
+    def _inspect_broker_frame(self, connection: ProxiedConnection, frame: bytes) -> list[WireEvent]:
+        if connection.method_id(frame) in CLOSE_METHODS:
+            close = _parse_frame(frame).method
+            if is_recoverable(close):
+                self.recovery.on_not_found(field_as_text(close.reply_text))
+                events, _ = connection.decode_frame(False, frame)
+                return events
+        return super()._inspect_broker_frame(connection, frame)
 
     def _needs_prefix(self, field: str, value: object) -> bool:
         """Return whether the field holds a name or a routing key that must get the prefix.

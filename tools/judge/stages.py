@@ -5,6 +5,7 @@ attempts fail. Meanwhile the rules of stage_rules.py are checked.
 """
 
 import json
+import time
 import uuid
 from collections.abc import Callable
 from contextlib import suppress
@@ -18,13 +19,14 @@ from tools.judge import stage_rules as rules
 from tools.judge.harness import Harness, ProgramEnded
 from tools.judge.hints import build_violation
 from tools.judge.history import POINTS_PER_EVENT, ScenarioEvent
+from tools.judge.prefixing_proxy import PrefixingProxy
 from tools.judge.results import Violation
 
 # How long a program may be idle before the stage fails. A busy machine adds to each.
 START_TIMEOUT_S = 20
 STEP_TIMEOUT_S = 3
 WORK_TIMEOUT_S = 8
-RECONNECT_TIMEOUT_S = 7
+RECONNECT_TIMEOUT_S = 7  # also to recover from a 404
 SLACK_PER_SLOWDOWN_S = 0.75
 PING_INTERVAL_S = 0.5  # a broker that stalls must not look like an idle program
 TIME_LIMIT_S = 60  # for one wait, however busy the program is
@@ -67,6 +69,8 @@ class Scenario:
     def __init__(self, harness: Harness, max_idle_s: float) -> None:
         self.harness = harness
         self.history = harness.history
+        assert isinstance(harness.proxy, PrefixingProxy)  # every stage runs in a SharedVhost
+        self.proxy = harness.proxy
         self._max_idle_s = max_idle_s
         harness.load.measure_slowdown()
 
@@ -130,7 +134,8 @@ class Scenario:
     def wait(self, condition: Callable[[], object], idle_s: float | Callable[[], float]) -> bool:
         """Wait for the condition. Return False once the program has been idle for `idle_s`.
 
-        Raises ProgramEnded if the program exits first.
+        Raises ProgramEnded if the program exits first. After a 404, the program counts as idle
+        until it recovers, and the 404 is the failure if it exits or the time runs out before that.
         """
         harness = self.harness
         started_at = self.harness.now
@@ -138,8 +143,12 @@ class Scenario:
         pinged_at = started_at
 
         def has_idled_too_long(limit_s: float) -> bool:
+            idled_s = harness.idle_s
+            if not_found := self.proxy.recovery.pending:
+                idled_s = idled_s and time.monotonic() - not_found.since
+                limit_s = max(limit_s, RECONNECT_TIMEOUT_S)
             limit_s = min(limit_s + self.extra_timeout_s, self._max_idle_s)
-            return min(harness.now - started_at, harness.idle_s) > limit_s
+            return min(harness.now - started_at, idled_s) > limit_s
 
         def should_stop_waiting() -> bool:
             nonlocal is_met, pinged_at
@@ -157,14 +166,25 @@ class Scenario:
             harness.wait(should_stop_waiting, TIME_LIMIT_S)
         except ProgramEnded:
             if not condition():
+                self._fail_if_stuck_on_not_found()
                 raise
             return True
+        if not is_met and not harness.load.is_overloaded:
+            self._fail_if_stuck_on_not_found()
         return is_met
 
     def wait_until_quiet(self) -> None:
-        self.harness.wait(
-            lambda: self.harness.idle_s > QUIET_S + self.extra_timeout_s / 4, STEP_TIMEOUT_S
-        )
+        try:
+            self.harness.wait(
+                lambda: self.harness.idle_s > QUIET_S + self.extra_timeout_s / 4, STEP_TIMEOUT_S
+            )
+        except ProgramEnded:
+            self._fail_if_stuck_on_not_found()
+            raise
+
+    def _fail_if_stuck_on_not_found(self) -> None:
+        self.proxy.uphold_not_found()
+        self.harness.on_poll()  # it checks the rules, and a refusal breaks one
 
     def is_consuming(self) -> bool:
         consuming = self.harness.recorder.consuming
@@ -276,6 +296,9 @@ def check_has_a_queue(scenario: Scenario) -> None:
     scenario.wait(lambda: declared.subscribed_queues and scenario.harness.idle_s, STEP_TIMEOUT_S)
     with suppress(ProgramEnded):  # the next stage asks it to keep running
         scenario.wait_until_quiet()
+    scenario.wait(
+        lambda: not scenario.proxy.recovery.pending or scenario.is_consuming(), STEP_TIMEOUT_S
+    )
     if not declared.subscribed_queues:
         raise _timeout_failure("unbound" if declared.queues else "no queue")
     scenario.publish(scenario.new_event())
