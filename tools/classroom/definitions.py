@@ -26,6 +26,9 @@ MAX_CHANNELS = 200
 MAX_QUEUES = 100  # per virtual host; in `clase`, per student
 MAX_QUEUE_BYTES = 100_000_000  # per queue: about 150,000 events
 SIZE_POLICY = "classroom"
+# A queue obeys one policy. This one yields to a person's, whose default priority is 0, and to that
+# of terminal/_safe_deletion.py.
+SIZE_POLICY_PRIORITY = -1
 # In `clase`, a student owns the names with their user after the first dot, such as
 # `loyalty_queue.ana-lopez.3f2a`.
 STUDENT_RESOURCE_PATTERN = r"[^.]+\.{user}(\..+)?"
@@ -45,6 +48,7 @@ def build_classroom_definitions(classroom: Classroom, full: Collection[str] = ()
         "parameters": [
             _vhost_limits_definition(CLASS_VHOST, {"max-queues": MAX_QUEUES * (len(students) + 1)})
         ],
+        "policies": [_queue_size_policy(student.user) for student in students],
         "exchanges": [_exchange_definition(CLASS_VHOST)],
         "queues": [],
         "bindings": [],
@@ -60,12 +64,11 @@ def build_classroom_definitions(classroom: Classroom, full: Collection[str] = ()
         definitions["permissions"].append(
             _permission_definition(student, CLASS_VHOST, shared_vhost_permissions(student.user))
         )
-        definitions["parameters"] += [
+        definitions["parameters"].append(
             _vhost_limits_definition(
                 student.user, {"max-connections": MAX_CONNECTIONS, "max-queues": MAX_QUEUES}
-            ),
-            _queue_size_policy(student.user),
-        ]
+            )
+        )
     return definitions
 
 
@@ -109,17 +112,15 @@ def _vhost_limits_definition(vhost: str, value: dict[str, int]) -> dict:
 def _queue_size_policy(vhost: str) -> dict:
     """Return a policy that limits queue size, so that one student cannot fill the shared disk.
 
-    The dead letter queue is exempt: it has no x-overflow, so it would drop its oldest messages."""
+    A full queue refuses new messages, which an operator policy cannot say on 3.10. The dead letter
+    queue is exempt, because a classic queue drops a dead letter that is refused."""
     return {
-        "component": "operator_policy",
         "name": SIZE_POLICY,
         "vhost": vhost,
-        "value": {
-            "pattern": f"^(?!{exchange.DEAD_LETTER_QUEUE}$)",
-            "apply-to": "queues",
-            "priority": 0,
-            "definition": {"max-length-bytes": MAX_QUEUE_BYTES},
-        },
+        "pattern": f"^(?!{exchange.DEAD_LETTER_QUEUE}$)",
+        "apply-to": "queues",
+        "priority": SIZE_POLICY_PRIORITY,
+        "definition": {"max-length-bytes": MAX_QUEUE_BYTES, "overflow": "reject-publish"},
     }
 
 

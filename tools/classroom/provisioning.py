@@ -3,6 +3,7 @@
 from collections import Counter
 from dataclasses import dataclass, replace
 
+from terminal import console
 from common.exchange import DEAD_LETTER_QUEUE
 from ecomarket import CONSUMERS
 from terminal._safe_deletion import POLICY_NAME
@@ -20,6 +21,7 @@ from tools.classroom.definitions import (
     shared_vhost_permissions,
 )
 from tools.classroom.passwords import generate_password
+from tools.classroom.progress import with_progress
 from tools.classroom.roster import Person
 from tools.classroom.sheet import render_credentials_sheet
 from tools.classroom.store import Classroom
@@ -78,12 +80,20 @@ def create_classroom(
         classroom, _find_vhosts_near_queue_limit(administrator)
     )
     administrator.request("POST", "definitions", definitions)
-    for policy in administrator.request("GET", "policies"):  # left by a deletion that was killed
-        if policy["name"] == POLICY_NAME and policy["vhost"] in classroom.vhosts:
-            administrator.request("DELETE", f"policies/{segment(policy['vhost'])}/{POLICY_NAME}")
+    _delete_policies_that_drop_messages(administrator, classroom)
     target.open_to_students(administrator)
     store.save_credentials_sheet(render_credentials_sheet(classroom, listed))
     store.save(classroom)
+
+
+def _delete_policies_that_drop_messages(administrator: AdminClient, classroom: Classroom) -> None:
+    """Delete the policy that a killed deletion leaves, and a size limit without an overflow.
+
+    A class that an earlier release created has that limit as an operator policy."""
+    for kind, name in ("policies", POLICY_NAME), ("operator-policies", SIZE_POLICY):
+        for policy in administrator.request("GET", kind):
+            if policy["name"] == name and policy["vhost"] in classroom.vhosts:
+                administrator.request("DELETE", f"{kind}/{segment(policy['vhost'])}/{name}")
 
 
 def find_classroom_resources(
@@ -96,7 +106,8 @@ def find_classroom_resources(
     own_vhosts = {*users, *([CLASS_VHOST, classroom.teacher.user] if users else [])}
     own_vhosts.update(  # of a student whose user was deleted by hand
         policy["vhost"]
-        for policy in administrator.request("GET", "operator-policies")
+        for kind in ("policies", "operator-policies")
+        for policy in administrator.request("GET", kind)
         if policy["name"] == SIZE_POLICY and policy["vhost"] not in all_users
     )
     vhosts = [name for name in classroom.vhosts if name in all_vhosts & own_vhosts]
@@ -136,10 +147,12 @@ def delete_classroom(
     target: ClassroomBroker, administrator: AdminClient, contents: ClassroomResources
 ) -> None:
     """Close the class, and delete it from the broker and from this computer. Raises KitError."""
+    console.print_notice("Cerrando y borrando la clase…")
     target.close_to_students()
-    for vhost in contents.vhosts:
+    # One at a time: a deletion may restart a queue that is writing (docs/facts.md, broker 38).
+    for vhost in with_progress(contents.vhosts, "Vhosts borrados"):
         administrator.delete_vhost(vhost)
-    for user in contents.users:
+    for user in with_progress(contents.users, "Usuarios borrados"):
         administrator.request("DELETE", f"users/{segment(user)}")
     store.delete()
     target.broker.update_course_accounts()
