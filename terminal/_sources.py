@@ -40,6 +40,8 @@ def record_sources(
 
 def record_url_part_sources(exported: Mapping[str, str], in_file: Mapping[str, str]) -> None:
     """Record the sources of the settings from which an unset RABBITMQ_URL is built."""
+    flags = {name: source for name, source in _source_by_setting.items() if source == _FLAG}
+    exported, in_file = _without_keys(exported, flags), _without_keys(in_file, flags)
     _record_env_and_file_sources(exported, in_file)
     _url_part_settings.extend({**in_file, **exported})
 
@@ -76,6 +78,8 @@ def take_override_warnings() -> list[str]:
 def source_of(name: str) -> str:
     """Return a clause such as "SMTP_URL viene de .env", or "" if the setting has its default."""
     names = _url_part_settings if name == "RABBITMQ_URL" and _url_part_settings else [name]
+    if name == "RABBITMQ_URL" and _source_by_setting.get("RABBITMQ_VHOST") == _FLAG:
+        names = [*names, "RABBITMQ_VHOST"]
     clauses = []
     for source in _FLAG, _ENVIRONMENT, _FILE:
         if of_source := [each for each in names if _source_by_setting.get(each) == source]:

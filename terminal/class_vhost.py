@@ -13,10 +13,9 @@ from pika.exceptions import ChannelClosedByBroker
 from common.connection import Connection, connect
 from common.errors import BrokerRefuses
 from common.exchange import EXCHANGE
-from terminal.config import CLASS_VHOST, ConfigError, Settings, is_of_class
+from terminal.config import CLASS_VHOST, TEACHER, ConfigError, Settings, is_of_class
 from terminal.urls import BrokerUrl
 
-TEACHER = "profe"
 ACCESS_REFUSED = 403
 NOT_FOUND = 404
 

@@ -162,7 +162,7 @@ class Tally:
             )
         console.print_error(
             f"No se envían al vhost «{console.clean(self._vhost)}»: repite el comando con"
-            " --url y la URL de su vhost o, si aquel era un error, añade --rebuild, que envía aquí"
+            " --vhost y ese nombre o, si aquel era un error, añade --rebuild, que envía aquí"
             " todo lo anotado."
         )
 

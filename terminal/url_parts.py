@@ -57,6 +57,16 @@ def url_of(parts: Mapping[str, str]) -> str:
     return BrokerUrl(url).with_vhost(parts[VHOST])
 
 
+def parse_vhost(text: str) -> str:
+    """Return the name that --vhost gives. Raises ConfigError."""
+    if not text or "://" in text or not _is_valid_part(VHOST, text):
+        raise ConfigError(
+            f"--vhost no vale: escribe solo el nombre del vhost, de 1 a {NAME_BYTES} bytes;"
+            " ejemplo: --vhost clase."
+        )
+    return parts_in({VHOST: text})[VHOST]
+
+
 def contradicting(parts: Mapping[str, str], url: str) -> list[str]:
     """Return the names of the parts that are neither the default nor what the URL has."""
     broker = BrokerUrl(url)

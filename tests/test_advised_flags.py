@@ -51,6 +51,8 @@ MEANT_FOR = {
     ("terminal/cli.py", "--state-dir"): "loyalty_consumer_simple.py",
     ("terminal/listening.py", "--prefetch"): "loyalty_consumer_simple.py",
     ("terminal/tally.py", "--resume"): "events_publisher_levels.py",
+    ("terminal/url_parts.py", "--vhost"): "loyalty_consumer_simple.py",
+    ("tools/classroom/sheet.py", "--vhost"): "loyalty_consumer_simple.py",
     ("tools/commands/grade.py", "--program"): "kit.py build",
     ("tools/environment.py", "--yes"): "kit.py demo",
     ("tools/judge/submission.py", "--program"): "kit.py build",

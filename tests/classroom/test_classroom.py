@@ -34,7 +34,7 @@ from tools.brokers.node import MAX_CLASS_MESSAGE_BYTES
 from tools.brokers.probes import known_faults
 from tools.brokers.vhosts import isolated_url
 from tools.classroom import access, accounts, network, passwords, roster, status, store
-from tools.classroom.definitions import MAX_CONNECTIONS, MAX_QUEUES
+from tools.classroom.definitions import MAX_CONNECTIONS, MAX_QUEUES, SIZE_POLICY
 from tools.system import dotenv_file
 from tools.system.ports import can_connect, free_port
 
@@ -277,7 +277,7 @@ def test_the_same_list_again_changes_nothing_and_a_new_name_is_added(teacher, st
     file = names_file(tmp_path, "Ana Gil", "Luis Pérez", "Íñigo O'Brien")
     made = succeeded(classroom(teacher, "up", "--names", str(file)))
     assert "4 estudiantes, 1 de ellos nuevo." in made.stdout
-    assert "siguen en la clase: Ana Gil." in made.stdout
+    assert "siguen en la clase: Ana Gil (ana-gil" in made.stdout
     assert up(teacher).items() > students.items()
 
 
@@ -285,7 +285,7 @@ def test_a_class_that_lives_on_loses_the_policy_of_a_killed_deletion(teacher, st
     api = teacher.node.management
     api.request("PUT", f"policies/ana-gil/{POLICY_NAME}", POLICY)
     up(teacher)
-    assert api.request("GET", "policies/ana-gil") == []
+    assert [policy["name"] for policy in api.request("GET", "policies/ana-gil")] == [SIZE_POLICY]
 
 
 @pytest.mark.also_on_rabbitmq("3.10", reason="only an older version has known faults")
@@ -366,7 +366,7 @@ def test_an_event_of_the_teacher_reaches_every_student(teacher, students):
     [command] = re.findall(r">python (events_publisher.*?)</p>", sheet, re.DOTALL)
     listening = {}
     for user, url in students.items():
-        assert f"py kit.py join {url}<" in sheet and f"--url {in_class(url)}<" in sheet
+        assert f"py kit.py join {url}<" in sheet and "--vhost clase<" in sheet
         listening[user] = channel(in_class(url))
         listening[user].queue_declare(f"email_queue.{user}", exclusive=True)
         listening[user].queue_bind(f"email_queue.{user}", "user_events")
@@ -481,8 +481,11 @@ def test_the_broker_proves_the_vhosts_of_the_students_and_of_the_teacher(teacher
         assert not is_given_by_a_class(teacher.using(url=in_class(url)).settings)
 
 
-def test_a_notice_about_env_is_not_repeated_for_each_student(teacher, students, monkeypatch):
-    monkeypatch.setattr(config, "dotenv", lambda: {"EDITOR": "vi"})
+def test_a_notice_about_env_is_not_repeated_for_each_student(
+    teacher, students, monkeypatch, tmp_path
+):
+    (tmp_path / ".env").write_text("EDITOR=vi\n", encoding="utf-8")
+    monkeypatch.setattr(config, "ROOT", tmp_path)
     made = succeeded(classroom(teacher, "up"))
     assert 0 < made.stderr.count("EDITOR, en .env, no es un ajuste") < len(students)
 

@@ -27,6 +27,12 @@ def handout(tmp_path_factory):
     return folder
 
 
+def test_the_folder_that_is_handed_out_is_a_new_one_and_not_the_teachers_own():
+    guide = " ".join(read(ROOT / "docs" / "docentes" / "broker-de-clase.md").split())
+    assert "No arranques en ella ningún broker ni ninguna clase" in guide
+    assert "sin `.state`" not in guide
+
+
 def test_the_guide_names_the_folders_that_the_tests_can_do_without():
     guide = " ".join(read(ROOT / "docs" / "docentes" / "guia-docente.md").split())
     assert re.search(r"las carpetas `(\S+)` y `(\S+)`", guide).groups() == SOLUTION_FOLDERS

@@ -80,18 +80,13 @@ def room(tmp_path):
 
 def test_three_students_and_their_teacher_work_at_once_and_nobody_notices_another(room):
     teacher, laptops, urls = room
-    sheet = (teacher.folder / ".state" / "classroom" / "hoja.html").read_text(encoding="utf-8")
-    [of_teacher] = re.findall(r"--url (amqp://profe:\S+/clase)<", sheet)
     with ThreadPoolExecutor() as at_once:
         for joined in at_once.map(
             lambda laptop, url: laptop.run("kit.py", "join", url), laptops, urls
         ):
             succeeded(joined)
         people = list(at_once.map(Person, [teacher, *laptops]))
-        listeners = [
-            laptop.start(LOYALTY, "--url", url.rpartition("/")[0] + "/clase")
-            for laptop, url in zip(laptops, urls)
-        ]
+        listeners = [laptop.start(LOYALTY, "--vhost", "clase") for laptop in laptops]
         for listener in listeners:
             listener.wait_for("En el vhost clase recibes")
         for_all = at_once.submit(
@@ -104,8 +99,8 @@ def test_three_students_and_their_teacher_work_at_once_and_nobody_notices_anothe
             "--email",
             "ana@eco.com",
             "--json",
-            "--url",
-            of_teacher,
+            "--vhost",
+            "clase",
             *FOR_ALL,
         )
         for end in [at_once.submit(person.do_all, first) for first, person in enumerate(people)]:

@@ -9,6 +9,7 @@ from pathlib import Path
 import pika
 import pytest
 
+from terminal import config
 from tests.support.kit import Kit, succeeded
 from tools import environment
 from tools.brokers import compose, node
@@ -27,6 +28,7 @@ def teachers_computer(folder: Path) -> Iterator[Kit]:
         patch.setattr(node, "LOCAL_NODE", own.folder)
         patch.setattr(compose, "STATE", folder)
         patch.setattr(store, "FOLDER", folder / "classroom")
+        patch.setattr(config, "CLASS_FOLDER", store.FOLDER)
         patch.setattr(network, "list_local_ip_addresses", lambda: [ROOM])
         patch.setattr(environment, "enter", lambda yes: None)
         yield Kit(own.url, folder / "state", node=own, management="")

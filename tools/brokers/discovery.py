@@ -48,8 +48,8 @@ CHOICES = f"""No hay ningún broker. Elige una de estas opciones y repite el com
     brew install rabbitmq; en Windows, el instalador de
     https://www.rabbitmq.com/docs/install-windows.
   - En Windows, {portable.INSTALL_HINT}.
-  - Usar uno que ya tengas: RABBITMQ_URL=amqp://usuario:clave@servidor:5672/%2F, en el entorno
-    o en .env."""
+  - Usar uno que ya tengas: pon en .env
+    RABBITMQ_URL=amqp://usuario:clave@servidor:5672/%2F"""
 WHOSE_BROKER = (
     " Puede ser un servicio de este equipo, un contenedor de Docker o el de otro proyecto."
 )

@@ -2,11 +2,12 @@
 
 import re
 import unicodedata
+from collections import Counter
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 
-from terminal.class_vhost import TEACHER as TEACHER
 from terminal.config import CLASS_VHOST
+from terminal.config import TEACHER as TEACHER
 from terminal.urls import BrokerUrl
 from tools.classroom.passwords import generate_password
 from tools.classroom.roster import Person
@@ -55,6 +56,20 @@ def assign_accounts(
             enrolled[index] = create_student_account(person, used)
             used.add(enrolled[index].user)
     return [enrolled[index] for index in range(len(people))], unlisted
+
+
+def distinct_names(students: Iterable[Student], columns: int | None = None) -> dict[str, str]:
+    """Map each user to the name to show, cut to `columns`. Names that look alike get the user."""
+    names = {student.user: _shorten(student.name, columns) for student in students}
+    counts = Counter(map(_normalize_name, names.values()))
+    return {
+        user: name if counts[_normalize_name(name)] == 1 else f"{name} ({user})"
+        for user, name in names.items()
+    }
+
+
+def _shorten(name: str, columns: int | None) -> str:
+    return name[: columns - 1] + "…" if columns and len(name) > columns else name
 
 
 def _normalize_name(name: str) -> str:

@@ -5,7 +5,7 @@ from html import escape
 from terminal.config import CLASS_VHOST
 from terminal.management import default_address
 from terminal.windows import as_typed_here
-from tools.classroom.accounts import Student
+from tools.classroom.accounts import Student, distinct_names
 from tools.classroom.store import Classroom
 
 PAGE_TEMPLATE = """<!doctype html>
@@ -37,7 +37,7 @@ STUDENT_CARD_TEMPLATE = """<section>
     <code>py</code>):
     <code class="line"><b>py kit.py join {url}</b></code></p>
   <p>Para recibir lo que se publica para toda la clase, añade a un consumidor:
-    <code class="line">--url {class_url}</code></p>
+    <code>--vhost {shared}</code></p>
   <p>Página de gestión: <code>{pages}</code>, usuario <code>{user}</code>, contraseña
     <code>{password}</code>{setting}</p>
 </section>"""
@@ -46,32 +46,37 @@ MANAGEMENT_SETTING_TEMPLATE = (
 )
 TEACHER_CARD_TEMPLATE = """<section class="teacher">
   <h2>Para ti: no repartas esta ficha</h2>
-  <p>Para publicar un evento para toda la clase, en una línea:
+  <p>Para publicar un evento para toda la clase, en la carpeta en la que la creaste y en una línea:
     <code class="line">python events_publisher_levels.py --level 3 --nombre Juan
-      --email juan@eco.com <span>--url {class_url}</span></code></p>
+      --email juan@eco.com <span>--vhost {shared}</span></code></p>
+  <p>Para publicarlo desde otro equipo, escribe antes allí, sin el proyector:
+    <code class="line">python kit.py join <span>{url}</span></code></p>
   <p>Quién está conectado: <code>{show}</code></p>
 </section>"""
 
 
 def render_credentials_sheet(classroom: Classroom, students: list[Student]) -> str:
     """Return the HTML page. It contains the passwords of these students."""
+    names = distinct_names(classroom.students)
     cards = [
-        _render_credentials_card(TEACHER_CARD_TEMPLATE, classroom, classroom.teacher),
+        _render_credentials_card(TEACHER_CARD_TEMPLATE, classroom, classroom.teacher, ""),
         *(
-            _render_credentials_card(STUDENT_CARD_TEMPLATE, classroom, student)
+            _render_credentials_card(STUDENT_CARD_TEMPLATE, classroom, student, names[student.user])
             for student in students
         ),
     ]
     return PAGE_TEMPLATE.format(cards="\n".join(cards))
 
 
-def _render_credentials_card(template: str, classroom: Classroom, student: Student) -> str:
+def _render_credentials_card(
+    template: str, classroom: Classroom, student: Student, title: str
+) -> str:
     words = {
-        "name": student.name,
+        "name": title,
         "user": student.user,
         "password": student.password,
         "url": classroom.student_url(student),
-        "class_url": classroom.student_url(student, CLASS_VHOST),
+        "shared": CLASS_VHOST,
         "pages": classroom.pages,
         "show": as_typed_here("python kit.py classroom show"),
     }

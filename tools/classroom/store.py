@@ -8,14 +8,14 @@ from pathlib import Path
 from urllib.parse import urlsplit
 
 from terminal import console
-from terminal.config import CLASS_VHOST, ROOT, KitError
+from terminal._class_login import FILE as FILE
+from terminal.config import CLASS_FOLDER, CLASS_VHOST, KitError
 from terminal.urls import BrokerUrl
 from tools.classroom.accounts import Student
 from tools.system import own_files
 from tools.system.files import write_private_file
 
-FOLDER = ROOT / ".state" / "classroom"
-FILE = "class.json"
+FOLDER = CLASS_FOLDER
 SHEET = "hoja.html"
 SHEET_MARK = b"<title>Clase de RabbitMQ</title>"  # in the sheets of all releases
 

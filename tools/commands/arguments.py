@@ -205,7 +205,7 @@ def add_classroom_flags(parser: KitArgumentParser) -> None:
         action.add_argument(
             "--url",
             metavar="URL",
-            help="la de un administrador, si el broker es del centro (por defecto, RABBITMQ_URL)",
+            help="la de un administrador del broker del centro; mejor en .env, como RABBITMQ_URL",
         )
         action.add_argument(
             "--management-url", metavar="URL", help="la página de gestión de ese broker"

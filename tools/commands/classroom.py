@@ -16,7 +16,7 @@ from tools.brokers.management import AdminClient
 from tools.brokers.probes import known_faults
 from tools.classroom import access, network, provisioning, roster, status, store
 from tools.classroom.access import ClassroomBroker
-from tools.classroom.accounts import Student
+from tools.classroom.accounts import Student, distinct_names
 from tools.classroom.contents import count_messages
 from tools.classroom.provisioning import ClassroomResources
 from tools.classroom.roster import Person
@@ -130,7 +130,8 @@ def _print_enrolment_summary(
     if existing:
         summary += f", {len(new) or 'ninguno'} de ellos {'nuevos' if len(new) > 1 else 'nuevo'}"
     console.print_line(f"Clase lista en {classroom.host_and_port}: {summary}.", "ok")
-    if unlisted := [student.name for student in classroom.students if student not in listed]:
+    names = distinct_names(classroom.students)
+    if unlisted := [names[student.user] for student in classroom.students if student not in listed]:
         console.print_line(f"Ya no están en la lista y siguen en la clase: {', '.join(unlisted)}.")
 
 
@@ -183,16 +184,16 @@ def run_show(url: str | None = None, management_url: str | None = None) -> int:
     if console.json_mode:
         console.print_json(*map(asdict, students))
     else:
-        _print_status_table(students)
+        _print_status_table(students, distinct_names(classroom.students, MAX_NAME_COLUMNS))
     if target.broker.is_managed:
         warn_if_classroom_closed(*BrokerUrl(classroom.address).address)
     return cli.EXIT_OK
 
 
-def _print_status_table(students: list[StudentStatus]) -> None:
+def _print_status_table(students: list[StudentStatus], names: dict[str, str]) -> None:
     rows = [
         ("Estudiante", "En marcha", "Listos", "Sin ack", "Fallidos", ""),
-        *map(_build_status_row, students),
+        *(_build_status_row(student, names[student.user]) for student in students),
     ]
     colours = ["bold", *("warn" if student.problem_summary else None for student in students)]
     for line, colour in zip(console.table(rows, right={2, 3, 4}), colours):
@@ -205,10 +206,7 @@ def _print_status_table(students: list[StudentStatus]) -> None:
     )
 
 
-def _build_status_row(student: StudentStatus) -> tuple:
-    name = student.name
-    if len(name) > MAX_NAME_COLUMNS:
-        name = name[: MAX_NAME_COLUMNS - 1] + "…"
+def _build_status_row(student: StudentStatus, name: str) -> tuple:
     programs = ", ".join(map(status.shorten_program_name, student.programs)) or "-"
     return name, programs, student.waiting, student.unacked, student.dead, student.problem_summary
 
