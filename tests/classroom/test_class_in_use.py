@@ -72,6 +72,20 @@ def test_a_full_queue_of_a_student_refuses_new_messages_and_keeps_the_confirmed(
 
 
 @on_both_versions
+def test_a_students_own_length_limit_drops_the_oldest_only_if_the_queue_asks_for_it(students):
+    with channel(students["ana-gil"]) as own:
+        own.queue_declare("short", exclusive=True, arguments={"x-max-length": 1})
+        own.basic_publish("", "short", b"first")
+        with pytest.raises(Refused):
+            own.basic_publish("", "short", b"second")
+        newest = {"x-max-length": 1, "x-overflow": "drop-head"}
+        own.queue_declare("newest", exclusive=True, arguments=newest)
+        for body in b"first", b"second":
+            own.basic_publish("", "newest", body)
+        assert own.basic_get("newest", auto_ack=True)[2] == b"second"
+
+
+@on_both_versions
 def test_the_kits_queues_keep_at_least_once_and_pass_their_checks(teacher, students):
     own = teacher.using(url=students["luis-mora"], management=teacher.node.management_url)
     own.call_ok("setup_queues.py")
