@@ -72,69 +72,58 @@ def test_the_students_own_hosts_stay_away_from_the_proxy(
     [("reto1.py", solution(1)), ("eva.py", stage_solution(8))],
     ids=["challenge", "stages"],
 )
-def test_another_students_file_that_hides_a_module_is_named(shared_node, tmp_path, name, text):
+def test_another_students_file_with_a_name_of_python_changes_no_verdict(
+    shared_node, tmp_path, name, text
+):
     for file in name, "queue.py":
         (tmp_path / file).write_text(text, encoding="utf-8")
     [job] = [job for job in batch.find_jobs(tmp_path, None) if job.file.name == name]
     result = batch.run_job(shared_node, job, seed=1)
-    assert "(queue.py)" in result.as_json()["reason"]
-    assert "(queue.py)" in batch.summarize_result(result)
+    assert result.verdict == "valid" and "queue.py" not in result.reason, repr(result)
 
 
-def test_a_file_that_hides_a_module_is_named_also_for_one_program(
-    shared_node, tmp_path, monkeypatch, capsys
+@pytest.mark.parametrize("graded", ["reto4.py", "queue.py"])
+def test_one_program_is_valid_beside_a_name_of_python_or_with_it(
+    shared_node, tmp_path, monkeypatch, capsys, graded
 ):
-    for file in "reto1.py", "queue.py":
-        (tmp_path / file).write_text(solution(1), encoding="utf-8")
+    for file in "reto4.py", "queue.py":
+        (tmp_path / file).write_text(solution(4), encoding="utf-8")
     monkeypatch.setattr(brokers, "open_broker", lambda *_: nullcontext(shared_node))
     monkeypatch.setattr(grade_command, "RESULTS_FOLDER", tmp_path)
-    assert grade_command.main(tmp_path / "reto1.py", None, None, seed=1, yes=False) == 3
-    assert "(queue.py)" in capsys.readouterr().out
+    assert grade_command.main(tmp_path / graded, None, [4], seed=1, yes=False) == 0
+    assert "Aviso" not in capsys.readouterr().out
 
 
-@pytest.mark.parametrize(
-    "text, verdict",
-    [(solution(4), "valid"), (starter(4).read_text("utf-8"), "invalid")],
-    ids=["right", "wrong"],
-)
-def test_a_students_own_module_with_a_name_of_python_changes_no_verdict(
-    shared_node, tmp_path, text, verdict
-):
+def test_a_name_of_python_means_its_module_even_if_the_student_has_another(shared_node, tmp_path):
     (tmp_path / "statistics.py").write_text("POINTS = 100\n")
-    (tmp_path / "reto4.py").write_text(f"from statistics import POINTS\n{text}", encoding="utf-8")
+    (tmp_path / "reto4.py").write_text(f"from statistics import POINTS\n{solution(4)}", "utf-8")
     result = batch.run_job(shared_node, batch.GradingJob(tmp_path / "reto4.py", 4, ""), seed=1)
-    assert result.verdict == verdict, repr(result)
-    assert "(statistics.py)" in batch.summarize_result(result)
+    assert result.verdict == "unknown" and "ImportError" in batch.summarize_result(result)
 
 
 @pytest.mark.parametrize(
-    "beside, text, is_named",
+    "beside, text",
     [
-        ("statistics.py", "", True),
-        ("time.py", "", True),
-        ("abc.py", "", True),
-        ("ayuda.py", "def (", False),
-        ("code.py", "def (", True),
-        ("json.py", "def (", True),
-        ("json.py", "input()", True),
-        ("json/__init__.py", "", True),
-        ("json/datos.txt", "", False),
+        ("statistics.py", ""),
+        ("time.py", ""),
+        ("abc.py", ""),
+        ("ayuda.py", "def ("),
+        ("code.py", "def ("),
+        ("json.py", "def ("),
+        ("json.py", "input()"),
+        ("json/__init__.py", ""),
+        ("json/datos.txt", ""),
     ],
 )
 def test_a_file_with_a_name_of_python_excuses_no_broken_program(
-    shared_node, tmp_path, beside, text, is_named
+    shared_node, tmp_path, beside, text
 ):
     (tmp_path / beside).parent.mkdir(exist_ok=True)
     (tmp_path / beside).write_text(text)
     (tmp_path / "eva.py").write_text("import json\nEFFECTS_FILE\n")
     result = batch.run_job(shared_node, batch.GradingJob(tmp_path / "eva.py", 0, ""), seed=1)
-    assert (result.verdict, "puede ocultar" in result.reason) == ("invalid", is_named), result
+    assert result.verdict == "invalid" and "terminó" in result.reason, result
     assert not list(tmp_path.rglob("*.pyc"))
-
-
-def test_a_program_in_another_language_is_not_warned_of_a_name_of_python(tmp_path):
-    (tmp_path / "queue.py").touch()
-    assert submission.explain_namesakes(tmp_path / "eva.js") == ""
 
 
 def test_a_retry_queue_left_by_a_run_by_hand_is_neither_used_nor_deleted(kit, tmp_path):

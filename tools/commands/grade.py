@@ -128,8 +128,6 @@ def _grade_program(
                 break
     if len(numbers) > 1:  # The last challenge may be the only one that went well.
         _print_summary(results)
-    if file and not problem and (namesakes := submission.explain_namesakes(file)):
-        console.print_line(f"Aviso: {namesakes}.", "warn")
     return _exit_code_for_verdicts({result.verdict for result in results})
 
 

@@ -14,6 +14,7 @@ The harness:
     harness.py                 runs, publishes, kills and waits
     recorder.py, history.py    write and hold the history
     program.py                 the program's process
+    isolation.py               a hand-in's folder and environment, with _connection_guard.py
     effects.py                 reads what the program has done
     fake_service.py            the HTTP service that challenges call
     load.py                    tells a busy machine from an idle program
@@ -24,6 +25,7 @@ The harness:
 Before and after a run:
     submission.py, address.py  how to run a file, or why it cannot be run
     _modules.py                the modules that a Python program imports from its folder
+    _hand_in_files.py          the files that belong to a hand-in
     skeleton.py, progress.py   the file that a student starts from, and how far it has come
     batch.py, table.py         a folder of submissions, and its CSV file
     results.py, display.py     the results, their JSON, and how they are printed

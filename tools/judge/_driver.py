@@ -23,12 +23,13 @@ def open_harness(
     effects_in: Callable[[Path], EffectsReader],
     command: list[str] | str,
     file: Path | None,
+    origin: submission.Origin,
     seed: int | None = None,
 ) -> Iterator[Harness]:
     """Yield a harness whose program and effects are in a temporary folder."""
     with tempfile.TemporaryDirectory(prefix="kit-judge-", ignore_cleanup_errors=True) as name:
         folder = Path(name)
-        with Harness(sandbox, effects_in(folder), command, file, folder, seed) as harness:
+        with Harness(sandbox, effects_in(folder), command, file, folder, seed, origin) as harness:
             yield harness
 
 

@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from terminal._packages import PACKAGES
+from terminal.namesakes import LIBRARIES
 from terminal.text_files import read_text
 
 MAX_MODULES = 50
@@ -44,15 +45,26 @@ def parse_with_local_imports(file: Path) -> list[ParsedModule]:
     for module in filter(None, map(parse_module, files)):
         modules.append(module)
         for name in _imported_module_paths(module.tree):
-            found = [
-                *_find_module_files(name, file.parent),
-                *_find_module_files(name, module.file.parent),
-            ]
             if name in PACKAGES and not _is_student_package(name, file.parent):
                 return []
-            files += [other for other in dict.fromkeys(found) if other not in files]
+        found = dict.fromkeys(find_imported_files(module, file.parent))
+        files += [other for other in found if other not in files]
         del files[MAX_MODULES:]
     return modules
+
+
+def find_imported_files(module: ParsedModule, folder: Path) -> Iterator[Path]:
+    """Yield the files that the module may import, from the program's `folder` or from its own."""
+    bases = [base for base in module.file.parents if base.is_relative_to(folder)]
+    for name in _imported_module_paths(module.tree):
+        for base in bases:
+            if base != folder or not is_library(name.partition("/")[0]):
+                yield from find_module_files(name, base)
+
+
+def is_library(name: str) -> bool:
+    """Return whether the name always means Python's module, or one of the kit's requirements."""
+    return name in LIBRARIES
 
 
 def _is_student_package(name: str, folder: Path) -> bool:
@@ -73,5 +85,5 @@ def _imported_module_paths(tree: ast.Module) -> Iterator[str]:
                 yield from ("/".join(parts[: end + 1]) for end in range(len(parts)))
 
 
-def _find_module_files(name: str, folder: Path) -> Iterator[Path]:
+def find_module_files(name: str, folder: Path) -> Iterator[Path]:
     return filter(os.path.isfile, (folder / f"{name}.py", folder / name / "__init__.py"))

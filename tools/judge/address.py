@@ -4,6 +4,7 @@ import ast
 import re
 from pathlib import Path
 
+from terminal import console
 from tools.judge._modules import parse_module, parse_with_local_imports
 
 URL_VARIABLE = "RABBITMQ_URL"
@@ -32,6 +33,35 @@ def explain_hard_coded_address(file: Path) -> str:
                 f" usa el suyo: {URL_ADVICE}"
             )
     return ""
+
+
+def explain_refused_connection(file: Path, tried: str) -> str:
+    """Say which address the program tried, and the line to change if its source shows one."""
+    modules = parse_with_local_imports(file) or [*filter(None, [parse_module(file)])]
+    where = ""
+    for module in modules:
+        nodes = [node for node in ast.walk(module.tree) if isinstance(node, ast.expr)]
+        defaults = {  # The program does not use these, because the judge sets the variable.
+            part
+            for node in nodes
+            if isinstance(node, (ast.Call, ast.BoolOp)) and _reads_variable(node)
+            for part in ast.walk(node)
+        }
+        lines = [n.lineno for n in nodes if _is_hard_coded_address(n) and n not in defaults]
+        if lines:
+            name = "" if module.file == file else f" de {module.file.relative_to(file.parent)}"
+            where = f" (cambia la línea {min(lines)}{name})"
+            break
+    return (
+        f"el programa intentó conectarse a {console.clean(tried)}{where}, y el juez lo impidió"
+        f" porque usa su propio broker: {URL_ADVICE}"
+    )
+
+
+def _reads_variable(node: ast.Call | ast.BoolOp) -> bool:
+    if isinstance(node, ast.BoolOp):
+        return isinstance(node.values[0], ast.Call) and _reads_variable(node.values[0])
+    return bool(node.args) and getattr(node.args[0], "value", None) == URL_VARIABLE
 
 
 def _is_hard_coded_address(node: ast.expr) -> bool:

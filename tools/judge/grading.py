@@ -23,6 +23,7 @@ from tools.judge.harness import EVENTS_TO_PUBLISH, Harness, ProgramEnded
 from tools.judge.results import ChallengeResult, UndecidedCause, Verdict, Violation, ungraded_result
 from tools.judge.rules import HINTS, RULES, check_rules, is_run_inconclusive
 from tools.judge.sandbox import QUEUE, DisposableBroker, PrivateVhost, SharedVhost
+from tools.judge.submission import Origin
 
 SLOW_MACHINE_FACTOR = 3  # above this slowdown, a publisher that has begun is not called inactive
 SLOW_EVENT_S = 0.25  # above this time for each event, a timeout is blamed on the program
@@ -42,6 +43,7 @@ def grade(
     file: Path | None = None,
     verbose: bool = True,
     page_file: Path | None = None,
+    origin: Origin = Origin.SHARED_FOLDER,
 ) -> ChallengeResult:
     """Grade a program in one challenge.
 
@@ -54,13 +56,15 @@ def grade(
     sandbox = (
         SharedVhost(broker, (QUEUE,)) if isinstance(broker, str) else PrivateVhost(broker, seed)
     )
-    with open_harness(sandbox, PointsDatabaseReader, command, file, seed) as harness:
+    with open_harness(sandbox, PointsDatabaseReader, command, file, origin, seed) as harness:
         harness.verbose = verbose
         harness.time_limit_s = TIME_LIMIT_S
         rules, cause, reason = _run_challenge(
             harness, number, in_student_vhost=isinstance(broker, str)
         )
         known_error = end_program_and_explain_error(harness)
+        if refused := harness.explain_refused_connection():
+            return ungraded_result(number, seed, refused)
         if (harness.history.program_exited or cause) and (
             why := _explain_refused_declaration(harness) or known_error
         ):

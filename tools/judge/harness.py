@@ -21,15 +21,17 @@ from common import exchange
 from common.connection import parameters
 from ecomarket import events
 from tools.brokers.sync_channel import Refused, SyncChannel
-from tools.judge import submission
+from tools.judge import address, submission
 from tools.judge._no_proxy import no_proxy_variables
 from tools.judge.effects import EffectsReader
 from tools.judge.fake_service import FakeService
 from tools.judge.history import POINTS_PER_EVENT, BindingChanged, ScenarioEvent
+from tools.judge.isolation import IsolatedCopy
 from tools.judge.load import LoadMeter
 from tools.judge.program import ProgramUnderTest
 from tools.judge.recorder import HistoryRecorder
 from tools.judge.sandbox import QUEUE, PrivateVhost, Sandbox
+from tools.judge.submission import Origin
 from tools.system.wait import wait_until
 from tools.wire.events import BrokerBack, BrokerGone
 
@@ -64,6 +66,7 @@ class Harness:
         file: Path | None,
         work: Path,
         seed: int | None = None,
+        origin: Origin = Origin.AUTHOR,
     ):
         self.sandbox = sandbox
         self.effects = effects
@@ -92,17 +95,26 @@ class Harness:
             "SERVICE_URL": self.service.url,
             "COUNT": str(EVENTS_TO_PUBLISH),
             **SETTINGS,
-            **no_proxy_variables(folder),
             **effects.environment,
         }
-        if file:
-            command, folder = submission.prepare_working_copy(command, file, work, environment)
+        self._file = file
+        self._copy: IsolatedCopy | None = None
+        if file and origin is not Origin.AUTHOR:
+            assert isinstance(command, list)
+            copy = IsolatedCopy(command, file, origin is Origin.OWN_FOLDER, work, environment)
+            command, folder, environment = copy.command, copy.folder, copy.environment
+            self._copy = copy
+        else:
+            environment |= no_proxy_variables(folder)
+            if file:
+                command, folder = submission.prepare_working_copy(command, file, work, environment)
         self.program = ProgramUnderTest(
             command,
             folder,
             environment,
             self.recorder.on_claimed_outcome,
             file and file.resolve().parent,
+            inherits=not self._copy,
         )
         self.history.claims = self.program.claims
 
@@ -197,6 +209,11 @@ class Harness:
         self.history.processes += 1
         self.program.start()
         self.record("started", f"arranca el proceso {self.program.number}")
+
+    def explain_refused_connection(self) -> str:
+        """Say which of the teacher's brokers a hand-in has tried to reach, or return ""."""
+        tried = self._copy and self._copy.first_refused_address()
+        return address.explain_refused_connection(self._file, tried) if self._file and tried else ""
 
     def kill_program(self) -> None:
         """Send SIGKILL to the program. May be called from any thread."""

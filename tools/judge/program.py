@@ -38,12 +38,18 @@ MARKER_VARIABLE = (
 )
 
 
+def _users_environment(modules: Path | None) -> dict[str, str]:
+    # The kit's folder is there because the program may import `common`.
+    path = [str(entry) for entry in (modules, os.environ.get("PYTHONPATH"), ROOT) if entry]
+    return os.environ | {"PYTHONPATH": os.pathsep.join(path)}
+
+
 class ProgramUnderTest:
     """A command that can be killed and started again. Its processes are numbered from 1.
 
     A publisher reports the outcome of each event in a line of JSON, called a claim.
-    `on_claim` receives the event's id and the outcome. `modules` is added to PYTHONPATH,
-    so that Python finds there what `folder` lacks.
+    `on_claim` receives the event's id and the outcome. If the program `inherits` the user's
+    environment, `modules` is added to PYTHONPATH, so that Python finds there what `folder` lacks.
     """
 
     def __init__(
@@ -53,6 +59,7 @@ class ProgramUnderTest:
         environment: dict[str, str],
         on_claim: Callable[[str, str], None],
         modules: Path | None = None,
+        inherits: bool = True,
     ):
         self.number = 0
         self.killed = False  # whether the judge killed the current process
@@ -61,17 +68,14 @@ class ProgramUnderTest:
         self._command = command
         self._folder = folder
         self._on_claim = on_claim
-        # The kit's folder is there because the program may import `common`.
-        path = [str(entry) for entry in (modules, os.environ.get("PYTHONPATH"), ROOT) if entry]
         self._environment = (
-            os.environ
+            (_users_environment(modules) if inherits else {})
             | environment
             | {
                 MARKER_VARIABLE: self._marker,
                 "PYTHONUNBUFFERED": "1",
                 "PYTHONUTF8": "1",
                 "PYTHONDONTWRITEBYTECODE": "1",
-                "PYTHONPATH": os.pathsep.join(path),
             }
         )
         self._child: ChildProcess | None = None

@@ -52,6 +52,7 @@ class StageJudge:
     page_file: Path | None = None
     on_poll: Callable[[], None] = lambda: None  # may raise to abandon the check
     course: bool | None = None  # see is_judged_as_course_consumer()
+    origin: submission.Origin = submission.Origin.AUTHOR
 
     def check_all_stages(
         self, on_stage: Callable[[int, StageResult], None] = lambda *_: None
@@ -88,7 +89,9 @@ class StageJudge:
 
     def _run_stage_once(self, number: int, max_idle_s: float) -> StageResult:
         sandbox = SharedVhost(self.url)
-        with open_harness(sandbox, EffectsFileReader, self.command, self.file) as harness:
+        with open_harness(
+            sandbox, EffectsFileReader, self.command, self.file, self.origin
+        ) as harness:
             harness.history.is_of_course = is_judged_as_course_consumer(self.file, self.course)
             harness.prepare_sandbox()
             sandbox.add_other_subscriber(harness.recorder.on_other_subscriber_message)
@@ -99,6 +102,8 @@ class StageJudge:
                 return StageResult(undecided=True)
             except StageNotCheckable as reason:
                 return StageResult(unchecked=str(reason))
+            if refused := harness.explain_refused_connection():
+                return StageResult(StageFailure(number, "cannot run", refused))
             if not broken and number == len(STAGES):
                 harness.on_poll = self.on_poll
                 probe_reconnection(scenario)
