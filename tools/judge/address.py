@@ -35,11 +35,24 @@ def explain_hard_coded_address(file: Path) -> str:
     return ""
 
 
-def explain_refused_connection(file: Path, tried: str) -> str:
+def explain_refused_connection(file: Path, tried: str, is_nodejs: bool) -> str:
     """Say which address the program tried, and the line to change if its source shows one."""
-    modules = parse_with_local_imports(file) or [*filter(None, [parse_module(file)])]
-    where = ""
-    for module in modules:
+    line = _find_nodejs_line(file) if is_nodejs else _find_python_line(file)
+    where = f" (cambia la línea {line})" if line else ""
+    advice = f"su URL está en process.env.{URL_VARIABLE}" if is_nodejs else URL_ADVICE
+    return (
+        f"el programa intentó conectarse a {console.clean(tried)}{where}, y el juez lo impidió"
+        f" porque usa su propio broker: {advice}"
+    )
+
+
+def _find_nodejs_line(file: Path) -> str:
+    lines = enumerate(file.read_text("utf-8", "replace").splitlines(), start=1)
+    return next((str(n) for n, line in lines if re.search("[\"'`]amqps?://", line)), "")
+
+
+def _find_python_line(file: Path) -> str:
+    for module in parse_with_local_imports(file) or [*filter(None, [parse_module(file)])]:
         nodes = [node for node in ast.walk(module.tree) if isinstance(node, ast.expr)]
         defaults = {  # The program does not use these, because the judge sets the variable.
             part
@@ -47,15 +60,10 @@ def explain_refused_connection(file: Path, tried: str) -> str:
             if isinstance(node, (ast.Call, ast.BoolOp)) and _reads_variable(node)
             for part in ast.walk(node)
         }
-        lines = [n.lineno for n in nodes if _is_hard_coded_address(n) and n not in defaults]
-        if lines:
+        if lines := [n.lineno for n in nodes if _is_hard_coded_address(n) and n not in defaults]:
             name = "" if module.file == file else f" de {module.file.relative_to(file.parent)}"
-            where = f" (cambia la línea {min(lines)}{name})"
-            break
-    return (
-        f"el programa intentó conectarse a {console.clean(tried)}{where}, y el juez lo impidió"
-        f" porque usa su propio broker: {URL_ADVICE}"
-    )
+            return f"{min(lines)}{name}"
+    return ""
 
 
 def _reads_variable(node: ast.Call | ast.BoolOp) -> bool:

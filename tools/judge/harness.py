@@ -213,7 +213,10 @@ class Harness:
     def explain_refused_connection(self) -> str:
         """Say which of the teacher's brokers a hand-in has tried to reach, or return ""."""
         tried = self._copy and self._copy.first_refused_address()
-        return address.explain_refused_connection(self._file, tried) if self._file and tried else ""
+        if not (self._file and tried):
+            return ""
+        is_nodejs = self._file.name.endswith(submission.NODEJS_SUFFIXES)
+        return address.explain_refused_connection(self._file, tried, is_nodejs)
 
     def kill_program(self) -> None:
         """Send SIGKILL to the program. May be called from any thread."""
