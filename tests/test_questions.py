@@ -16,7 +16,7 @@ from typing import NamedTuple
 
 import pytest
 
-from terminal import cli, config, console
+from terminal import _dotenv, cli, console
 from common import exchange
 from tests.support.kit import Kit, succeeded
 from tests.support.paths import PACKAGES, ROOT
@@ -248,7 +248,7 @@ def without_broker(computer, tmp_path):
 
 def came_across(kit: Kit, monkeypatch) -> Kit:
     """Return a Kit whose broker is in .env only, so that the user has not asked for it."""
-    monkeypatch.setattr(config, "dotenv", lambda: {"RABBITMQ_URL": kit.url})
+    monkeypatch.setattr(_dotenv, "read", lambda _: _dotenv.Dotenv({"RABBITMQ_URL": kit.url}))
     return kit.with_api().using(url="")
 
 

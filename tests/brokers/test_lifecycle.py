@@ -8,7 +8,7 @@ import sys
 
 import pytest
 
-from terminal import config
+from terminal import _dotenv
 from tests.support.docker import WITHOUT_COMPOSE, fake_docker
 from tests.support.kit import Kit
 from tests.support.nodes import port_for_broker_up
@@ -93,7 +93,9 @@ def test_broker_up_asks_before_it_uses_a_broker_that_others_started(
     shared_node, own_state, monkeypatch, capsys, typed, yes, code, words
 ):
     monkeypatch.delenv("RABBITMQ_URL", raising=False)
-    monkeypatch.setattr(config, "dotenv", lambda: {"RABBITMQ_URL": shared_node.url})
+    monkeypatch.setattr(
+        _dotenv, "read", lambda _: _dotenv.Dotenv({"RABBITMQ_URL": shared_node.url})
+    )
     monkeypatch.setattr(sys, "stdin", io.StringIO(typed))
     monkeypatch.setattr(sys.stdin, "isatty", lambda: typed is not None)
     assert broker.run_up(yes) == code

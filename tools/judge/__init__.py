@@ -21,6 +21,7 @@ The harness:
     brokers.py, sandbox.py     choose the broker, and isolate the program in it
     prefixing_proxy.py         isolates it in a virtual host that others use
     declarations.py            the queues and bindings that it has declared there
+    _recovery.py               whether it has recovered from a 404 there
 
 Before and after a run:
     submission.py, address.py  how to run a file, or why it cannot be run
