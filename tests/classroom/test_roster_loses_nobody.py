@@ -102,3 +102,36 @@ def test_a_code_page_does_not_matter_outside_the_names(read, text):
 def test_a_name_in_a_code_page_is_refused(read, text):
     with pytest.raises(InvalidRoster, match=r"^La línea 2 de alumnos\.csv .*«CSV UTF-8»"):
         read(text, "cp1252")
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "Ana Gil,A/Luis Paz,B",
+        "Ana Gil, A/Luis Paz, B",
+        "Nom;Prénom/Gil;Ana",
+        "Ies Van Dam/Ana Gil",
+        "Carrera;Ana/Apellidos;Nombre/Paz;Luis",
+    ],
+)
+def test_a_list_that_would_lose_a_person_or_half_a_name_is_refused(read, text):
+    with pytest.raises(InvalidRoster, match=r"^La línea 1 "):
+        read(text)
+
+
+@pytest.mark.parametrize(
+    "text, names",
+    [
+        ("Nom;Llinatges/Ana;Gil Ruiz", "Ana Gil Ruiz"),
+        ("Nome;Sobrenome/Ana;Gil", "Ana Gil"),
+        ("Luis Paz/Ies Van Dam/Eva Sol", "Luis Paz/Ies Van Dam/Eva Sol"),
+        ("Nombre completo;Nombre/Francisco Gil;Paco", "Francisco Gil"),
+        ("Carrera;Informática/N;Apellidos;Nombre/1;Gil;Ana", "Ana Gil"),
+        (
+            "Gil, Ana/Paz, Ana/Sol, Ana/Rey, Luis/Mar, Luis",
+            "Ana Gil/Ana Paz/Ana Sol/Luis Rey/Luis Mar",
+        ),
+    ],
+)
+def test_a_list_that_says_who_is_who_is_read_whole(read, text, names):
+    assert read(text) == names.split("/")

@@ -144,15 +144,15 @@ def test_the_broker_of_the_env_file_is_closed_although_a_variable_hides_it(run, 
     assert copy.first_refused_address() == "127.0.0.1:7002"
 
 
-def test_only_programs_get_a_row_and_only_a_lone_one_gets_its_whole_folder(tmp_path):
+def test_only_programs_get_a_row_and_a_student_gets_their_whole_folder(tmp_path):
     for name in "common", "terminal", "ecomarket":
         shutil.copytree(ROOT / name, tmp_path / "luz" / name)
     write(tmp_path, {"luz/sms.py": "import terminal, textos", "luz/textos.py": ""})
     write(tmp_path, {"b/reto2.py": "import reto1, ayuda", "b/reto1.py": "", "b/ayuda.py": ""})
     assert {job.file.name: job.origin for job in batch.find_jobs(tmp_path, None)} == {
         "sms.py": Origin.OWN_FOLDER,
-        "reto1.py": Origin.SHARED_FOLDER,
-        "reto2.py": Origin.SHARED_FOLDER,
+        "reto1.py": Origin.OWN_FOLDER,
+        "reto2.py": Origin.OWN_FOLDER,
     }
 
 

@@ -15,17 +15,32 @@ from tools.judge._modules import find_imported_files, find_module_files, is_libr
 NEVER_COPIED = {*submission.DEPENDENCY_FOLDERS, ".state", ".git", ".venv", "__pycache__"}
 QUOTED = re.compile(r"""(["'`])([^"'`\n]{1,255})\1""")
 NODEJS_ENDINGS = "", *submission.NODEJS_SUFFIXES, ".json"
+JAVA_LITERAL = r'"{3}[\s\S]*?"{3}|"(?:\\.|[^"\\\n])*"' + r"|'(?:\\.|[^'\\\n])*'"
+JAVA_COMMENT = re.compile(rf"({JAVA_LITERAL})|//.*|/\*[\s\S]*?\*/")  # «amqp://» starts none.
+# What a program has if it runs another source file, or loads it by its path
+RUNS_A_FILE = re.compile(
+    r"subprocess|runpy|spec_from_file_location|child_process|worker_threads|__dirname"
+    r"|\b(system|popen|exec[lvpe]*)\("
+)
+CHALLENGE_IN_NAME = re.compile(r"(?<![^\W\d_])reto[ _-]*0?([1-7])(?![0-9])", re.IGNORECASE)
 
 
 def find_own_files(file: Path, has_own_folder: bool = False) -> list[Path]:
     """Return the program, the modules that it imports, the files that they name, and lib/.
 
+    A name brings no other program, and no folder that holds one: that is a classmate's hand-in.
     With `has_own_folder`, the rest of the folder follows. The kit's packages are left out, because
     they are copied whole.
     """
     folder = file.parent
     found = dict.fromkeys(find_own_modules(file))
-    named = [path for module in found for path in _find_named_paths(module, folder)]
+    named = [
+        path
+        for path in dict.fromkeys(
+            path for module in found for path in _find_named_paths(module, folder)
+        )
+        if all(other in found for other in _list_files(path, folder) if _is_source(other))
+    ]
     named += sorted({module.parent for module in found if module.name == "__init__.py"} - {folder})
     named.append(folder / "lib")
     if file.name.endswith(submission.NODEJS_SUFFIXES):
@@ -40,13 +55,22 @@ def find_own_files(file: Path, has_own_folder: bool = False) -> list[Path]:
     return [*found]
 
 
-def find_own_modules(file: Path, with_named: bool = True) -> list[Path]:
-    """Return the program and the sources that it imports or, `with_named`, names."""
+def find_own_modules(file: Path, with_started: bool = True) -> list[Path]:
+    """Return the program and the sources that it imports or, `with_started`, runs."""
     modules = [file]
+    search_path: list[Path] = []
     for module in modules:
-        used = [*_find_imports(module, file.parent)]
-        if with_named:
-            used += filter(submission.read_source, _find_named_paths(module, file.parent))
+        text = submission.read_source(module)
+        if re.search(r"sys\.path|addsitedir|from sys import .*path", text):
+            search_path += _find_named_folders(module, file.parent)
+        used = [*_find_imports(module, file.parent, search_path)]
+        if with_started and RUNS_A_FILE.search(text):
+            used += [
+                path
+                for path in _find_named_paths(module, file.parent)
+                if _is_source(path)
+                and not CHALLENGE_IN_NAME.search(str(path.relative_to(file.parent)))
+            ]
         modules += [
             other
             for other in dict.fromkeys(used)
@@ -56,7 +80,23 @@ def find_own_modules(file: Path, with_named: bool = True) -> list[Path]:
     return modules
 
 
-def _find_imports(module: Path, folder: Path) -> Iterator[Path]:
+def read_java_code(file: Path) -> str:
+    """Return the source without its comments."""
+    return JAVA_COMMENT.sub(lambda match: match[1] or " ", submission.read_source(file))
+
+
+def _is_source(file: Path) -> bool:
+    return file.name.lower().endswith(submission.SOURCE_SUFFIXES)
+
+
+def _find_named_folders(module: Path, folder: Path) -> list[Path]:
+    """Return the folders that the module names, also in two strings: "ana" / "src"."""
+    outer = dict.fromkeys(filter(os.path.isdir, _find_named_paths(module, folder)))
+    inner = (path for base in outer for path in _find_named_paths(module, base))
+    return [*outer | dict.fromkeys(filter(os.path.isdir, inner))]
+
+
+def _find_imports(module: Path, folder: Path, search_path: list[Path]) -> Iterator[Path]:
     if module.name.endswith(submission.NODEJS_SUFFIXES):
         for name in _list_strings(module):
             if name.startswith(("./", "../")):
@@ -67,15 +107,16 @@ def _find_imports(module: Path, folder: Path) -> Iterator[Path]:
                 )
                 yield from filter(os.path.isfile, paths)
     elif module.suffix == ".java":  # A class of the same package needs no import.
-        text = submission.read_source(module)
+        text = re.sub(JAVA_LITERAL, " ", read_java_code(module))
         names = set(re.findall(r"\b[A-Z]\w*", text)) - set(re.findall(r"\bclass (\w+)", text))
         yield from filter(os.path.isfile, (module.with_name(f"{name}.java") for name in names))
     elif parsed := submission.read_source(module) and parse_module(module):
-        yield from find_imported_files(parsed, folder)
+        yield from find_imported_files(parsed, folder, search_path)
         if "import_module" in parsed.text or "__import__" in parsed.text:
             for name in _list_strings(module):
                 if re.fullmatch(r"\w+(\.\w+)*", name):
-                    yield from find_module_files(name.replace(".", "/"), folder)
+                    for base in folder, *search_path:
+                        yield from find_module_files(name.replace(".", "/"), base)
 
 
 def _find_named_paths(module: Path, folder: Path) -> Iterator[Path]:

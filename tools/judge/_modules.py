@@ -4,7 +4,7 @@ import ast
 import os
 import threading
 import warnings
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import NamedTuple
 
@@ -45,7 +45,7 @@ def parse_with_local_imports(file: Path) -> list[ParsedModule]:
     for module in filter(None, map(parse_module, files)):
         modules.append(module)
         for name in _imported_module_paths(module.tree):
-            if name in PACKAGES and not _is_student_package(name, file.parent):
+            if name in PACKAGES and not _is_student_package(name, module, file.parent):
                 return []
         found = dict.fromkeys(find_imported_files(module, file.parent))
         files += [other for other in found if other not in files]
@@ -53,13 +53,21 @@ def parse_with_local_imports(file: Path) -> list[ParsedModule]:
     return modules
 
 
-def find_imported_files(module: ParsedModule, folder: Path) -> Iterator[Path]:
-    """Yield the files that the module may import, from the program's `folder` or from its own."""
+def find_imported_files(
+    module: ParsedModule, folder: Path, search_path: Iterable[Path] = ()
+) -> Iterator[Path]:
+    """Yield the files that the module may import, from the program's `folder` or from its own.
+
+    `search_path` has the folders that the program adds to sys.path.
+    """
     bases = [base for base in module.file.parents if base.is_relative_to(folder)]
     for name in _imported_module_paths(module.tree):
-        for base in bases:
-            if base != folder or not is_library(name.partition("/")[0]):
-                yield from find_module_files(name, base)
+        is_standard = is_library(name.partition("/")[0])
+        for base in bases if is_standard else [*bases, *search_path]:
+            if base != folder or not is_standard:
+                for file in find_module_files(name, base):
+                    if name not in PACKAGES or file.stem != name or _is_helper_of(module, file):
+                        yield file
 
 
 def is_library(name: str) -> bool:
@@ -67,9 +75,53 @@ def is_library(name: str) -> bool:
     return name in LIBRARIES
 
 
-def _is_student_package(name: str, folder: Path) -> bool:
-    exists = (folder / name).is_dir() or (folder / f"{name}.py").is_file()
+def _is_student_package(name: str, module: ParsedModule, folder: Path) -> bool:
+    exists = (folder / name).is_dir() or _is_helper_of(module, folder / f"{name}.py")
     return exists and not (folder / "kit.py").exists()
+
+
+def _is_helper_of(module: ParsedModule, file: Path) -> bool:
+    """Return whether a file that is named like a package of the kit has what the module asks for.
+
+    If it has not, the module means the kit's package, and the file is a classmate's.
+    """
+    name = file.stem
+    nodes = [*ast.walk(module.tree)]
+    prefixes = {name} | {
+        node.asname for node in nodes if isinstance(node, ast.alias) and node.name == name
+    }
+    wanted = {
+        path.split("/")[1]
+        for path in _imported_module_paths(module.tree)
+        if path.startswith(f"{name}/")
+    } | {
+        node.attr
+        for node in nodes
+        if isinstance(node, ast.Attribute)
+        and isinstance(node.ctx, ast.Load)
+        and isinstance(node.value, ast.Name)
+        and node.value.id in prefixes
+        and not node.attr.startswith("__")
+    }
+    if not (helper := parse_module(file)):
+        return False
+    defined = set(_global_names(helper.tree, name))
+    return "*" in defined or wanted <= defined
+
+
+def _global_names(node: ast.AST, module_name: str) -> Iterator[str]:
+    """Yield the names that a module defines, except those that it takes from its own namesake."""
+    if isinstance(node, (ast.FunctionDef, ast.AsyncFunctionDef, ast.ClassDef)):
+        yield node.name
+        for inner in ast.walk(node):
+            yield from inner.names if isinstance(inner, ast.Global) else ()
+    elif isinstance(node, ast.Name) and isinstance(node.ctx, ast.Store):
+        yield node.id
+    elif isinstance(node, ast.alias):
+        yield node.asname or node.name.partition(".")[0]
+    elif not (isinstance(node, ast.ImportFrom) and f"{node.module}.".startswith(f"{module_name}.")):
+        for child in ast.iter_child_nodes(node):
+            yield from _global_names(child, module_name)
 
 
 def _imported_module_paths(tree: ast.Module) -> Iterator[str]:
