@@ -63,7 +63,7 @@ def find_own_modules(file: Path, with_started: bool = True) -> list[Path]:
         text = submission.read_source(module)
         if re.search(r"sys\.path|addsitedir|from sys import .*path", text):
             search_path += _find_named_folders(module, file.parent)
-        used = [*_find_imports(module, file.parent, search_path)]
+        used = [*_find_imports(module, text, file.parent, search_path)]
         if with_started and RUNS_A_FILE.search(text):
             used += [
                 path
@@ -96,7 +96,7 @@ def _find_named_folders(module: Path, folder: Path) -> list[Path]:
     return [*outer | dict.fromkeys(filter(os.path.isdir, inner))]
 
 
-def _find_imports(module: Path, folder: Path, search_path: list[Path]) -> Iterator[Path]:
+def _find_imports(module: Path, text: str, folder: Path, search_path: list[Path]) -> Iterator[Path]:
     if module.name.endswith(submission.NODEJS_SUFFIXES):
         for name in _list_strings(module):
             if name.startswith(("./", "../")):
@@ -107,10 +107,10 @@ def _find_imports(module: Path, folder: Path, search_path: list[Path]) -> Iterat
                 )
                 yield from filter(os.path.isfile, paths)
     elif module.suffix == ".java":  # A class of the same package needs no import.
-        text = re.sub(JAVA_LITERAL, " ", read_java_code(module))
-        names = set(re.findall(r"\b[A-Z]\w*", text)) - set(re.findall(r"\bclass (\w+)", text))
+        code = re.sub(JAVA_LITERAL, " ", read_java_code(module))
+        names = set(re.findall(r"\b[A-Z]\w*", code)) - set(re.findall(r"\bclass (\w+)", code))
         yield from filter(os.path.isfile, (module.with_name(f"{name}.java") for name in names))
-    elif parsed := submission.read_source(module) and parse_module(module):
+    elif parsed := text and parse_module(module):
         yield from find_imported_files(parsed, folder, search_path)
         if "import_module" in parsed.text or "__import__" in parsed.text:
             for name in _list_strings(module):
