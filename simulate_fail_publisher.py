@@ -4,7 +4,7 @@
 
   --mode transient      falla siempre (por defecto): al final, dead_letter_queue
   --mode flaky          falla --times veces y luego va bien
-  --mode permanent      falla siempre: dead_letter_queue sin reintentos
+  --mode permanent      no tiene arreglo: dead_letter_queue sin reintentos
   --mode malformed      el cuerpo no es un evento: dead_letter_queue
   --mode crash          el proceso del consumidor muere; arráncalo otra vez
   --mode slow           el consumidor tarda --seconds

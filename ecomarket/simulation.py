@@ -19,12 +19,16 @@ NAMES = "Ana", "Eva", "Leo", "Luz", "Noa", "Pol", "Sol", "Teo"
 MAX_NUMBER = 3_600_000
 CRASH_CODE = 70
 ALWAYS = "falla siempre"
-FOR_GOOD = f"{ALWAYS} (simulado)"
+NO_REMEDY = "no tiene arreglo"
+# The error of the mode permanent ends with this. Stored dead letters may have nothing else, so it
+# is what selects them all.
+PERMANENT_MARK = f"{ALWAYS} (simulado)"
+FOR_GOOD = f"{NO_REMEDY}: {PERMANENT_MARK}"
 # For each mode, the value of dead_letter_consumer.py --error that selects its dead letters without
-# selecting any real failure.
+# selecting any real failure, or those of the mode flaky, which say «fallo».
 SELECTORS = {
-    "transient": "SimulatedFailure",
-    "permanent": f'"{FOR_GOOD}"',
+    "transient": '"SimulatedFailure: falla"',
+    "permanent": f'"{PERMANENT_MARK}"',
 }
 
 
@@ -43,7 +47,7 @@ def effect_of(mode: str, times: int, seconds: float) -> str:
     return {
         "transient": ALWAYS,
         "flaky": "falla una vez" if times == 1 else f"falla {times} veces",
-        "permanent": "no tiene arreglo",
+        "permanent": NO_REMEDY,
         "malformed": "no es un evento",
         "crash": "mata al proceso",
         "slow": f"tarda {seconds:g} s",
@@ -56,7 +60,12 @@ def selector_of(error_type: str, error_message: str) -> str:
     """Return the selector of a simulated failure that always recurs, and "" for any other."""
     if (error_type, error_message) == (SimulatedFailure.__name__, ALWAYS):
         return SELECTORS["transient"]
-    return SELECTORS["permanent"] if error_message == FOR_GOOD else ""
+    return SELECTORS["permanent"] if is_permanent(error_message) else ""
+
+
+def is_permanent(error_message: str) -> bool:
+    """Return whether this is the error of the mode permanent."""
+    return error_message in (FOR_GOOD, PERMANENT_MARK)
 
 
 def stands_alone(headers: dict) -> bool:

@@ -116,7 +116,7 @@ def test_steps_prints_the_life_of_each_event_in_order(kit):
             "x-simulate": {"consumer": "loyalty", "mode": mode, "number": 1}})
     result = kit.call_ok(LOYALTY, "--steps", "--limit", "5")
     transient = "SimulatedFailure: fallo 1 de 1"
-    permanent = "PermanentError: falla siempre (simulado)"
+    permanent = "PermanentError: no tiene arreglo: falla siempre (simulado)"
     lines = [re.sub(r"\d\d:\d\d:\d\d +", "", line) for line in result.stdout.splitlines()[1:-1]]
     assert lines == [
         "recibido, reentregado · entrega 1", "trabajo hecho · entrega 1", "commit · entrega 1",
