@@ -12,8 +12,9 @@ from terminal.class_vhost import refuse_in_class
 from terminal.config import KitError, Settings
 from tools.board.consent import ConsentTracker
 from tools.board.validation import Request
+from tools.trace.deliveries import BOARD_NAME
 
-NAME_OPTION = urlencode({"client_properties": {"connection_name": "El tablero"}})  # on the page
+NAME_OPTION = urlencode({"client_properties": {"connection_name": BOARD_NAME}})
 
 
 def discard_dead_letters(request: Request, settings: Settings, consent: ConsentTracker) -> str:

@@ -5,8 +5,8 @@ from collections.abc import Hashable, Mapping
 from dataclasses import dataclass, replace
 from itertools import count
 
-from tools.trace.entries import RoutingLink, Step
-from tools.trace.messages import MAX_NAME, EventSummary, clean_for_display, format_body_preview
+from tools.trace.entries import GONE, RoutingLink, Step
+from tools.trace.messages import MAX_NAME, EventSummary, clean_identifier, format_body_preview
 from tools.trace.process import ClientProcess
 from tools.wire.events import Message
 
@@ -55,6 +55,7 @@ class MessageCopy:
     since: float = 0.0  # When it arrived at its location, or was released.
     queue: str = ""  # The queue that it is in or was delivered from; "" until it is routed.
     due: float = 0.0  # Step.due
+    word: str = ""  # Step.word
     exceeded_limit: str = ""  # The length limit that its queue seemed to exceed when it arrived.
     arrival_sentence: str = ""  # The sentence for the step in which it enters its first queue.
     via: tuple[RoutingLink, ...] = ()  # The links to that queue, until the copy has entered it.
@@ -72,6 +73,11 @@ class MessageCopy:
     @property
     def consumer_name(self) -> str:
         return self.holder.name if self.holder else ""
+
+    @property
+    def is_replayed(self) -> bool:
+        """Whether it is a dead letter that its reader has published again."""
+        return self.ack_outcome is not None and self.ack_outcome[0] == GONE
 
     def to_log_step(
         self, n: int, why: str, at: float, reason: str, via: tuple[RoutingLink, ...]
@@ -92,6 +98,7 @@ class MessageCopy:
             attempt=self.attempt,
             replays=self.replays,
             origin=self.origin,
+            word=self.word,
             reason=reason,
             exchange=self.exchange,
             key=self.key,
@@ -160,7 +167,7 @@ class MessageCopyIndex:
             routing_key=message.routing_key,
             headers=message.headers,
             exchange=message.exchange,
-            key=clean_for_display(message.routing_key, MAX_NAME),
+            key=clean_identifier(message.routing_key, MAX_NAME),
         )
         if seen_at.is_foreign and not subject.name:
             copy.text = format_body_preview(message)

@@ -2,13 +2,16 @@
 
 from common.retry import attempt_of, replays_of
 from tools.trace import departures, risks, sentences
-from tools.trace.copies import MessageCopy
-from tools.trace.entries import AUTO_ACKED, DEAD, DONE, DUPLICATE, GONE, UNKNOWN
+from tools.trace.copies import DeliveryKey, MessageCopy
+from tools.trace.entries import AUTO_ACKED, DEAD, DONE, DUPLICATE, GONE, HELD, UNKNOWN
 from tools.trace.inference import BrokerReconciler
+from tools.trace.messages import failed_in_queue
 from tools.trace.process import ClientProcess
 from tools.trace.state import TrackerState
 from tools.trace.topology import DIRECT_REPLY_TO
 from tools.wire.events import Delivered, Message, Settled
+
+BOARD_NAME = "El tablero"  # The connection on which the board reads the dead letters.
 
 
 class DeliveryTracker:
@@ -27,6 +30,11 @@ class DeliveryTracker:
         copy = self._get_or_create_message_copy(event, process)
         if not copy:
             return
+        copy.ack_outcome = None  # That was for the ack of an earlier delivery, which never came.
+        delivery = event.connection, event.channel, event.delivery_tag
+        if process.label == BOARD_NAME:
+            self._hold_without_step(copy, process, delivery, event.at)
+            return
         copy.attempt = max(copy.attempt, attempt_of(headers))  # Only the kit sets that header.
         if copy.state == DEAD and not state.topology.is_dead_letter_queue(queue):
             copy.attempt = 1  # Its reader has not tried it before.
@@ -36,7 +44,6 @@ class DeliveryTracker:
         failures = headers.get("x-delivery-count")  # Only quorum queues set this header.
         copy.failures = failures if isinstance(failures, int) else 0
         if event.manual_ack:
-            delivery = event.connection, event.channel, event.delivery_tag
             state.move_to_consumer(
                 copy, process, delivery, self._describe_delivery(copy, process), event.at
             )
@@ -51,6 +58,29 @@ class DeliveryTracker:
             self._finish_as_processed(
                 copy, sentences.describe_auto_ack(process.name), event.at, AUTO_ACKED
             )
+
+    def _hold_without_step(
+        self, copy: MessageCopy, board: ClientProcess, delivery: DeliveryKey, at: float
+    ) -> None:
+        """Note that the board holds a dead letter. Its dot stays in the queue.
+
+        The board reads them all to ask its question, which is no part of their history."""
+        if copy.state:  # Otherwise it is new, and has been taken off the count already.
+            self._state.ready[copy.queue] -= 1
+        self._state.copies.mark_delivered(copy, delivery)
+        copy.state = HELD
+        copy.holder = board
+        copy.since = at
+
+    def _return_without_step(self, copy: MessageCopy, at: float) -> None:
+        """Undo _hold_without_step(). A dead letter that had no dot is only counted again."""
+        self._state.ready[copy.queue] += 1
+        if copy.location:
+            self._state.copies.enqueue(copy, copy.queue)
+            copy.state = DEAD
+            copy.since = at
+        else:
+            self._state.copies.remove(copy)
 
     def _get_or_create_message_copy(
         self, event: Delivered, process: ClientProcess
@@ -82,6 +112,7 @@ class DeliveryTracker:
         headers = event.message.headers
         attempt = attempt_of(headers)
         replays = replays_of(headers)
+        failed_in = failed_in_queue(headers)
 
         def is_candidate(copy: MessageCopy) -> bool:
             if copy.delivery and not copy.release_cause:
@@ -93,9 +124,10 @@ class DeliveryTracker:
                 return _was_dead_lettered_from(copy.queue, event.message)
             return event.queue in targets
 
-        def match_score(copy: MessageCopy) -> tuple[bool, bool, bool]:
+        def match_score(copy: MessageCopy) -> tuple[bool, ...]:
             return (
                 copy.queue == event.queue,
+                failed_in_queue(copy.headers) == failed_in,
                 (copy.attempt, copy.replays) == (attempt, replays),
                 bool(copy.redelivered or copy.release_cause) == event.redelivered,
             )
@@ -124,6 +156,13 @@ class DeliveryTracker:
             copy = state.copies.find_by_delivery((event.connection, event.channel, delivery_tag))
             if not copy:
                 continue
+            if process.label == BOARD_NAME:
+                if event.verb != "ack":
+                    self._return_without_step(copy, event.at)
+                    continue
+                delivery = event.connection, event.channel, delivery_tag
+                why = sentences.describe_dead_letter_taken(process.name)
+                state.move_to_consumer(copy, process, delivery, why, event.at)
             if process.is_foreign and (event.verb != "ack" or copy.ack_outcome):
                 state.record_possible_format_error(copy, event.at)
             if event.verb == "ack":
@@ -154,6 +193,8 @@ class DeliveryTracker:
     def _handle_ack(self, copy: MessageCopy, process: ClientProcess, at: float) -> None:
         state = self._state
         if copy.ack_outcome:
+            if copy.is_replayed:
+                copy.word = sentences.REPLAYED_LABEL
             state.finish_tracking(copy, *copy.ack_outcome, at)
         elif copy.since <= state.unseen_publish_at:  # That may have been its retry or dead letter.
             why = sentences.describe_ack_in_heavy_traffic(process.name)

@@ -2,6 +2,7 @@
 
 import json
 import re
+from collections.abc import Mapping
 from dataclasses import dataclass
 from types import SimpleNamespace
 from typing import Any
@@ -9,9 +10,11 @@ from typing import Any
 from terminal import console
 from common.exchange import retry_delay_s
 from common.retry import attempt_of, replays_of
+from ecomarket import simulation
 from ecomarket.events import decode, id_of
 from ecomarket.formats.cloudevents import attributes_in
 from ecomarket.formats.fields import MalformedEvent
+from tools.trace.redaction import hide_secrets
 from tools.wire.events import Message
 from tools.wire.relay_process import MAX_BODY_BYTES
 
@@ -20,6 +23,7 @@ MAX_NAME = 200
 MAX_ERROR = 160
 MAX_ID = 200
 MAX_PREVIEW = 40
+READ_AHEAD = 16  # A text is read to this many times its limit, since escapes and secrets shrink.
 JSON_ESCAPES = re.compile(r"(?:\\\\|\\u[0-9a-fA-F]{4})+")  # json.dumps() writes á as one.
 
 MAX_CACHED_SUMMARIES = 1000
@@ -92,7 +96,7 @@ def summarize_event(message: Message) -> EventSummary:
         if len(message.body) < MAX_BODY_BYTES:  # Otherwise the capture may have truncated it.
             problem = clean_for_display(error, MAX_ERROR)
     return EventSummary(
-        id=clean_for_display(event_id, MAX_ID),
+        id=clean_identifier(event_id, MAX_ID),
         short=console.short(event_id),
         name=clean_for_display(name, MAX_NAME),
         problem=problem,
@@ -102,7 +106,7 @@ def summarize_event(message: Message) -> EventSummary:
 
 def format_body_preview(message: Message) -> str:
     """Return the beginning of the body, or a placeholder if it is empty or not text."""
-    beginning = message.body[: 16 * MAX_PREVIEW].decode(errors="replace")
+    beginning = hide_secrets(message.body[: READ_AHEAD * MAX_PREVIEW].decode(errors="replace"))
     if beginning.startswith(("{", "[", '"')):
         beginning = JSON_ESCAPES.sub(lambda escapes: json.loads(f'"{escapes[0]}"'), beginning)
     text = clean_for_display(beginning, MAX_PREVIEW)
@@ -117,9 +121,11 @@ def parse_failure_headers(message: Message) -> FailureHeaders | None:
     if message.exchange or not isinstance(queue, str) or not isinstance(consumer, str):
         return None
     error_type = str(headers.get("x-error-type") or "")
-    error_message = str(headers.get("x-error-message") or "")
+    error_message = clean_for_display(headers.get("x-error-message") or "", MAX_ERROR)
     if error_type == "SimulatedFailure":  # Its message would only count the attempts once more.
         error = "es un fallo simulado"
+    elif simulation.is_permanent(error_message):
+        error = f"{simulation.NO_REMEDY} (simulado)"
     elif error_type in SELF_EXPLANATORY_ERRORS:
         error = error_message or error_type
     else:
@@ -130,7 +136,7 @@ def parse_failure_headers(message: Message) -> FailureHeaders | None:
     if retry_delay_s(message.routing_key) is not None:
         attempts -= 1  # The header of a retry already counts the next attempt.
     return FailureHeaders(
-        clean_for_display(consumer, MAX_NAME), queue, clean_for_display(error, MAX_ERROR), attempts
+        clean_for_display(consumer, MAX_NAME), queue, clean_identifier(error, MAX_ERROR), attempts
     )
 
 
@@ -143,7 +149,20 @@ def is_replayed_dead_letter(message: Message) -> bool:
     )
 
 
+def failed_in_queue(headers: Mapping | None) -> object:
+    """Return the queue in which a message last failed, according to its headers, or None."""
+    match headers:
+        case {"x-source-queue": queue} | {"x-death": [{"queue": queue}, *_]}:
+            return queue
+    return None
+
+
 def clean_for_display(text: Any, max_length: int) -> str:
+    """Like clean_identifier(), for a text that may hold secrets. They are hidden before the cut."""
+    return clean_identifier(hide_secrets(str(text)[: READ_AHEAD * max_length]), max_length)
+
+
+def clean_identifier(text: Any, max_length: int) -> str:
     """Return the text on one line, truncated, and without characters that hide or reorder text."""
     cleaned = console.clean(text)
     if len(cleaned) <= max_length:

@@ -22,7 +22,7 @@ from tools.trace.entries import (
     PublishedMessage,
     PublisherSummary,
 )
-from tools.trace.messages import MAX_NAME, EventSummary, clean_for_display, format_body_preview
+from tools.trace.messages import MAX_NAME, EventSummary, clean_identifier, format_body_preview
 from tools.trace.pending_confirms import ChannelKey, PendingConfirms
 from tools.trace.process import SCRIPT_NAMES, ClientProcess
 from tools.wire.events import Confirmed, Published, Returned
@@ -86,7 +86,7 @@ class PublishHistory:
             publisher=publisher,
             channel=(event.connection, event.channel),
             subject=subject,
-            key=clean_for_display(message.routing_key, MAX_NAME) if message.exchange else "",
+            key=clean_identifier(message.routing_key, MAX_NAME) if message.exchange else "",
             text=format_body_preview(message) if process.is_foreign and not subject.name else "",
             answer=_initial_confirm_status(event),
         )

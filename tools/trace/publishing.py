@@ -147,14 +147,16 @@ class PublishTracker:
         self, event: Published, paths: PathsByQueue, first: MessageCopy | None
     ) -> None:
         shows_exchange = self._is_shown_at_exchange(event)
-        original = self._republishing.mark_republished_by_kit(event)
+        original = self._republishing.mark_republished(event, paths)
         subject = self._state.subjects.get(event.message)
         # A body that is not an event may have no id, so two equal bodies are not duplicates.
         is_duplicate = (
             not original and not subject.problem and self._event_ids.check_and_add(subject.id)
         )
+        # It is one publish, so all copies are at the exchange before any enters its queue.
         copies: list[MessageCopy] = []
-        for queue, path in paths.items():
+        queues = []
+        for queue in paths:
             copy = first
             first = None  # Only the first queue gets the existing copy.
             if not copy and self._state.copies.has_capacity_for_queue(queue):
@@ -162,15 +164,22 @@ class PublishTracker:
                 if copy and shows_exchange:
                     self._show_at_exchange(copy, event)
             if copy:
-                copy.origin = original.id if original else ""
-                copy.via = tuple(binding_to_link(binding, self._state.topology) for binding in path)
-                copy.arrival_sentence = self._describe_queue_arrival(
-                    event, queue, path, is_duplicate
-                )
-                self._enqueue_or_hold_message(copy, queue, event)
                 copies.append(copy)
+                queues.append(queue)
             else:
                 self._state.count_untracked_message(queue)
+        for copy, queue in zip(copies, queues, strict=True):
+            path = paths[queue]
+            copy.origin = original.id if original else ""
+            copy.via = tuple(binding_to_link(binding, self._state.topology) for binding in path)
+            if original and original.is_replayed:
+                copy.attempt = 1
+                copy.replays = max(copy.replays, 1)  # Only the kit counts them in a header.
+                why = sentences.describe_dead_letter_replayed(self._publisher_name(event), queue)
+            else:
+                why = self._describe_queue_arrival(event, queue, path, is_duplicate)
+            copy.arrival_sentence = why
+            self._enqueue_or_hold_message(copy, queue, event)
         self._keep_for_broker_replies(event, copies, shows_exchange)
 
     def _route_republished_failure(

@@ -12,7 +12,7 @@ from collections.abc import Collection, Mapping
 from tools.trace import sentences
 from tools.trace.copies import DuplicateDetector, MessageCopy
 from tools.trace.entries import FAILED, GONE
-from tools.trace.messages import is_replayed_dead_letter, parse_failure_headers
+from tools.trace.messages import failed_in_queue, is_replayed_dead_letter, parse_failure_headers
 from tools.trace.process import ClientProcess
 from tools.trace.state import TrackerState
 from tools.wire.events import Delivered, Message, Published
@@ -32,24 +32,30 @@ class RepublishDetector:
 
     # ------------------------------------------------------------ the kit's programs
 
-    def mark_republished_by_kit(self, event: Published) -> MessageCopy | None:
-        """Mark and return the original of a message that common/ has republished, if any.
+    def mark_republished(self, event: Published, targets: Collection[str]) -> MessageCopy | None:
+        """Mark and return the original of a retry or dead letter of common/, or of any replay.
 
-        The message may be a retry, a dead letter or a replay. The original gets an
-        `ack_outcome`, so that its ack does not count as work done.
+        `targets` are the queues that get the message. The original gets an `ack_outcome`, so that
+        its ack counts neither as work done nor as a discard.
         """
         state = self._state
         message = event.message
         target = event.message.routing_key
         process = state.processes.get_by_connection(event.connection)
-        failure = parse_failure_headers(message)
+        # Another program's replay may keep the headers of the failure.
+        is_replay = is_replayed_dead_letter(message) or (
+            self._holds_as_dead_letter(process, message)
+            and not any(map(state.topology.is_dead_letter_queue, targets))
+        )
+        failure = None if is_replay else parse_failure_headers(message)
         if failure:
             outcome = (
                 FAILED,
                 sentences.describe_consumer_failure(failure, state.topology.message_ttl_s(target)),
             )
-        elif is_replayed_dead_letter(message):
-            outcome = GONE, sentences.describe_ack_after_replay(process.name, target)
+        elif is_replay:
+            queues = sentences.format_list(list(targets))
+            outcome = GONE, sentences.describe_ack_after_replay(process.name, queues)
         else:
             return None
 
@@ -61,10 +67,15 @@ class RepublishDetector:
             for copy in state.copies.find_by_message(state.subjects.get(message).id)
             if copy.delivery and is_source_queue(copy.queue)
         ]
-        # Prefer a copy that has no outcome yet, and then one that this process holds.
+        # Prefer a copy that has no outcome yet, and then one that this process holds. An event has
+        # a dead letter for each queue in which it failed, and each is replayed to its own.
         original = min(
             candidates,
-            key=lambda copy: (copy.ack_outcome is not None, copy.holder is not process),
+            key=lambda copy: (
+                copy.ack_outcome is not None,
+                copy.holder is not process,
+                not failure and failed_in_queue(copy.headers) != target,
+            ),
             default=None,
         )
         if original:
@@ -72,6 +83,16 @@ class RepublishDetector:
         return original
 
     # ------------------------------------------------------------ other programs
+
+    def _holds_as_dead_letter(self, process: ClientProcess, message: Message) -> bool:
+        """Return whether the process has taken this message from a dead letter queue."""
+        state = self._state
+        return process.is_foreign and any(
+            copy.delivery
+            and copy.holder is process
+            and state.topology.is_dead_letter_queue(copy.queue)
+            for copy in state.copies.find_by_message(state.subjects.get(message).id)
+        )
 
     def record_delivery(self, event: Delivered) -> None:
         if self._state.processes.get_by_connection(event.connection).is_foreign:

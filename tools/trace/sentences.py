@@ -7,7 +7,7 @@ error messages must already be safe to display when they are passed in.
 from collections.abc import Iterable, Sequence
 
 from tools.trace.entries import RoutingLink
-from tools.trace.messages import MAX_NAME, FailureHeaders, clean_for_display
+from tools.trace.messages import MAX_NAME, FailureHeaders, clean_identifier
 from tools.trace.topology import UnknownRoute
 
 # The queues that a message is dead-lettered to: () if the broker drops it, None if that is unknown.
@@ -30,6 +30,7 @@ def format_seconds(duration_s: float) -> str:
 
 
 DEFAULT_EXCHANGE = "el exchange predeterminado"
+REPLAYED_LABEL = "reenviado"  # For the ack of a dead letter that lives on in its replay.
 PUBLISH_LEVEL_CLAUSES = {  # The levels of events_publisher_levels.py.
     1: "sin pedir que se guarde en disco (nivel 1)",
     2: "y pide que se guarde en disco (nivel 2)",
@@ -57,7 +58,7 @@ def describe_binding_match(exchange_type: str, routing_key: str, link: RoutingLi
 
     The clause precedes the sentence of describe_enqueue().
     """
-    key = clean_for_display(routing_key, MAX_NAME)
+    key = clean_identifier(routing_key, MAX_NAME)
     if link.source == "exchange:":
         return "La clave es el nombre de la cola: "
     if exchange_type == "headers":
@@ -323,7 +324,7 @@ def describe_consumer_failure(failure: FailureHeaders, delay_s: float) -> str:
 def describe_failure_and_retry_wait(failure: FailureHeaders, delay_s: float) -> str:
     return (
         f"{failure.consumer} falló: {failure.error}. Espera aquí {format_seconds(delay_s)}, y el"
-        f" broker lo devuelve a {clean_for_display(failure.queue, MAX_NAME)}."
+        f" broker lo devuelve a {clean_identifier(failure.queue, MAX_NAME)}."
     )
 
 
@@ -370,6 +371,10 @@ def describe_no_retries_left(failure: FailureHeaders) -> str:
 
 def describe_dead_letter_viewed(program: str) -> str:
     return f"{program} lo mira. Sin ack, volverá a su sitio."
+
+
+def describe_dead_letter_taken(program: str) -> str:
+    return f"{program} lo recibe para borrarlo."
 
 
 def describe_requeue_after_viewing(program: str, queue: str) -> str:

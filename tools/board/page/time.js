@@ -75,21 +75,43 @@ export class Time {
     }
   }
 
-  // To the next message that moved; scenes in between are passed.
+  // To the next thing that happened to a message; scenes and repetitions in between are passed.
   _step(direction) {
     const entries = this._log.entries;
-    let index = this._index();
+    const index = this._index();
     if (direction < 0) {
-      while (index > 0 && !entries[index].step) {
-        index -= 1;
-      }
-      this.goTo(entries[Math.max(0, index - 1)]?.n ?? 0, "back");
+      const before = this._findNews(this._findNews(index, -1) - 1, -1);
+      const undone = entries.findIndex(({step}, each) => each > before && step);
+      this.goTo(entries[Math.max(0, undone - 1)]?.n ?? 0, "back");
       return;
     }
-    const next = entries.findIndex((entry, each) => each > index && entry.step);
-    if (next >= 0) {
-      this.goTo(entries[next].n, "forward");
+    const next = this._findNews(index + 1, 1);
+    if (next < entries.length) {
+      entries.slice(index + 1, next + 1).filter(({step}) => step)
+        .forEach(({n}) => this.goTo(n, "forward"));
     }
+  }
+
+  // Return the index of the nearest step that is no repetition, or one outside the log.
+  _findNews(start, direction) {
+    const entries = this._log.entries;
+    let index = start;
+    while (entries[index] && (!entries[index].step || this._isRepetition(entries[index].step))) {
+      index += direction;
+    }
+    return index;
+  }
+
+  // A message is published and confirmed once, but each of its copies has a step for that.
+  _isRepetition(step) {
+    if (step.copy === step.firstCopy) {
+      return false;
+    }
+    const own = this._log.lifeOf(step.copy, step.n).at(-2);
+    const last = this._log.findLastStep(step.n - 1, () => true);
+    const stays = own?.place === step.place && own.state === step.state;
+    return step.state === "published"
+      || (stays && last !== own && last.firstCopy === step.firstCopy && last.at === step.at);
   }
 
   _playOrPause() {
