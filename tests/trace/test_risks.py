@@ -326,6 +326,66 @@ def test_a_weakness_comes_first_once_it_has_lost_a_message(wire):
     assert (first.lesson, first.lost, second.lost) == (risks.TRANSIENT.lesson, True, False)
 
 
+def restart(wire):
+    wire.handle(BrokerGone, 0)
+    wire.handle(BrokerBack, 0)
+
+
+def entries_of(wire, rule):
+    """Return whether each entry of this rule is a loss, and its programs."""
+    found = [risk for risk in wire.snapshot().risks if rule.remedy in risk.text]
+    return [(risk.lost, risk.programs) for risk in found]
+
+
+def test_a_program_that_has_lost_nothing_is_not_named_in_the_loss_of_another():
+    wire = WrittenWire(Topology([BrokerQueue(name, kind="classic") for name in "ab"]))
+    for queue in "ab":
+        wire.publish(wire.connect(f"{queue}.py"), Message(queue, "", queue), level=1)
+    restart(wire)
+    for _ in range(2):
+        wire.count(after_s=1.1, a=0, b=1)
+    assert entries_of(wire, risks.TRANSIENT) == [(True, ("p1",)), (False, ("p2",))]
+
+
+@pytest.mark.parametrize("is_declared_again", [False, True])
+@pytest.mark.parametrize("publisher, blamed", [(1, "p1"), (3, "p2")], ids=["declarer", "other"])
+def test_the_loss_of_a_queue_names_that_queue_and_one_program(is_declared_again, publisher, blamed):
+    queues = [BrokerQueue(name, kind="classic", durable=False) for name in ("llena", "vacía")]
+    wire = WrittenWire()
+    for connection in wire.connect("a.py"), wire.connect("b.py"):
+        for queue in queues:
+            wire.handle(TopologyChanged, connection, "/", declared=queue.name, durable=False)
+    wire.connect("c.py")
+    wire.set_topology(Topology(queues))
+    wire.publish(publisher, Message("m", "", "llena"))
+    wire.set_topology(Topology(queues))
+    restart(wire)
+    wire.set_topology(Topology(queues if is_declared_again else []))
+    for _ in range(2):
+        wire.count(after_s=1.1, llena=0)
+    assert (wire.steps[-1].state, wire.steps[-1].place) == (LOST, "queue:llena")
+    [loss] = [risk for risk in wire.snapshot().risks if risk.lost]
+    assert loss.programs == (blamed,) and "declara llena, que no es durable" in loss.text
+    assert wire.snapshot().queues[0].name == "llena"
+    for connection in 1, 2, 3:
+        wire.close(connection)
+    assert bool(wire.snapshot(risk_list.FORGET_AFTER_S).queues) == is_declared_again
+
+
+def test_an_exchange_is_called_missing_only_once_the_broker_has_been_asked_for_it():
+    wire = WrittenWire(Topology())
+    connection = wire.connect("pagos")
+    wire.handle(TopologyChanged, connection, "/")
+    wire.publish(connection, Message("m", "cobros", ""))
+    assert wire.snapshot().exchanges == ()
+    wire.set_topology(Topology([], {"cobros": "fanout"}))
+    assert wire.snapshot().exchanges == (Exchange("cobros", "fanout"),)
+    wire.set_topology(Topology())
+    assert wire.snapshot().exchanges == (Exchange("cobros", ""),)
+    wire.set_topology(Topology(problem="no responde"))
+    assert wire.snapshot().exchanges == ()
+
+
 @pytest.mark.parametrize("name, entries", [("pedidos.turn", 1), ("dead_letter_queue.turn", 0)])
 def test_only_the_lock_of_a_dead_letter_queue_may_be_exclusive_without_an_entry(name, entries):
     wire = WrittenWire()

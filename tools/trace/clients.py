@@ -305,8 +305,8 @@ class Processes:
             risks.UNROUTABLE: not (event.mandatory and event.delivery_tag),
             risks.TRANSIENT: not event.persistent,
         }
-        known.risks = {rule: "" for rule in known.risks if is_still_broken.get(rule)}
-        known.losses &= known.risks.keys()
+        known.risks = {rule: [""] for rule in known.risks if is_still_broken.get(rule)}
+        known.losses = {rule: known.losses[rule] for rule in known.losses if rule in known.risks}
         known.connects_anew = True
         known.pid = new.pid
         self.merge(new, into=known)
@@ -344,15 +344,17 @@ class Processes:
             process.number = self._lowest_free_name_suffix(process)
 
     def record_message_loss(self, rule: risks.ReliabilityRule, queue: str, publisher: str) -> None:
-        """Record a lost message on the processes that caused the loss by breaking `rule`.
+        """Record a lost message on the process that caused the loss by breaking `rule`.
 
-        A rule about publishing counts for `publisher`. A rule about a queue counts for the
-        processes that have broken it with `queue`.
+        That is the message's own publisher, if it has broken the rule. Otherwise a rule about
+        a queue counts for the last process that has declared `queue` in that way. The runs before
+        it had a queue of the same name, but not this message.
         """
-        for process in self._processes:
-            is_cause = process.id == publisher and process.risks.get(rule) == ""
-            if is_cause or process.risks.get(rule) == queue:
-                process.losses.add(rule)
+        own = self.get(publisher)
+        if own and (own.has_broken(rule) or own.has_broken(rule, queue)):
+            own.record_loss(rule, queue)
+        elif declarers := [each for each in self._processes if each.has_broken(rule, queue)]:
+            declarers[-1].record_loss(rule, queue)
 
     def on_cancelled(self, event: ConsumerCancelled) -> None:
         self._consumers.pop((event.connection, event.channel, event.consumer_tag), None)

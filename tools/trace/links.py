@@ -1,6 +1,6 @@
 """Work out which exchanges the page draws, and the links between them and the queues."""
 
-from collections.abc import Collection, Iterator
+from collections.abc import Callable, Collection, Iterator
 
 from common.exchange import DEAD_LETTER_QUEUE
 from tools.trace.copies import MessageCopy
@@ -81,16 +81,19 @@ def displayed_exchanges(
     links: Collection[RoutingLink],
     programs: Collection[ClientProgram],
     queues: Collection[Queue] = (),
+    is_missing: Callable[[str], bool] = lambda name: True,
 ) -> tuple[Exchange, ...]:
-    """Return the exchanges that clients have declared, and the built-in ones in use.
+    """Return the exchanges that clients have declared, and the others in use.
 
+    A publisher is drawn beside its exchange, so that exchange stays when it no longer exists.
+    is_missing(name) tells such an exchange from one that the broker has not listed yet.
     An exchange that only brings retries to the retry queues in `queues` is left out.
     """
     ends = {end for link in links for end in (link.source, link.target)}
     linked = {end.removeprefix("exchange:") for end in ends if end.startswith("exchange:")}
     published = {name for program in programs for name in program.exchanges}
     declared = {name for name in topology.exchanges if name and not name.startswith("amq.")}
-    used = linked | set(filter(topology.has_exchange, published))
+    used = linked | {name for name in published if topology.has_exchange(name) or is_missing(name)}
     retry_queues = _retry_queue_names(queues)
     for_retries = {
         binding.source for binding in topology.bindings if binding.target in retry_queues

@@ -65,10 +65,10 @@ class ClientProcess:
     # Those that it has published to. Republishing a failed event does not count.
     exchanges: list[str] = field(default_factory=list)
     addressed: list[str] = field(default_factory=list)  # Its keys for the default exchange.
-    # Each broken rule, with the latest queue that showed it.
-    risks: dict[ReliabilityRule, str] = field(default_factory=dict)
-    # Those of `risks` that have lost a message.
-    losses: set[ReliabilityRule] = field(default_factory=set)
+    # Each broken rule, with the queues that showed it. For a rule about publishing, that is "".
+    risks: dict[ReliabilityRule, list[str]] = field(default_factory=dict)
+    # Those of `risks` that have lost a message, with the queues in which that happened.
+    losses: dict[ReliabilityRule, list[str]] = field(default_factory=dict)
     # Whether its first message was persistent, was mandatory, and asked for a confirm.
     precautions: tuple[bool, ...] = ()
 
@@ -137,9 +137,15 @@ class ClientProcess:
         """
         if self.is_foreign:
             for rule in rules:
-                self.risks[rule] = queue
+                add_if_new(self.risks.setdefault(rule, []), queue)
                 if rule.is_loss and is_certain:
-                    self.losses.add(rule)
+                    self.record_loss(rule, queue)
+
+    def has_broken(self, rule: ReliabilityRule, queue: str = "") -> bool:
+        return queue in self.risks.get(rule, ())
+
+    def record_loss(self, rule: ReliabilityRule, queue: str) -> None:
+        add_if_new(self.losses.setdefault(rule, []), queue)
 
 
 def consumer_label(queue: str) -> str:

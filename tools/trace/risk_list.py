@@ -1,4 +1,7 @@
-"""Build the list «Dónde se pueden perder eventos»: one entry for each kind of weakness."""
+"""Build the list «Dónde se pueden perder eventos»: one entry for each kind of weakness.
+
+The programs that have lost a message have an entry apart from those that only might.
+"""
 
 from collections.abc import Callable, Iterator
 from typing import NamedTuple
@@ -35,12 +38,24 @@ def build_risk_entries(
     rename_queue: Callable[[str], str],
 ) -> tuple[MessageLossRisk, ...]:
     """Return the entries, the most urgent first. `processes` are in the order of their start."""
-    by_rule: dict[risks.ReliabilityRule, list[RuleViolation]] = {}
+    by_entry: dict[tuple[risks.ReliabilityRule, bool], list[RuleViolation]] = {}
     for finding in sorted(_current_violations(processes, at), key=_urgency_sort_key, reverse=True):
         if not _is_lock_queue(finding.queue, topology):
             queue = clean_for_display(rename_queue(finding.queue), MAX_NAME)
-            by_rule.setdefault(finding.rule, []).append(finding._replace(queue=queue))
-    return tuple(_build_risk_entry(findings, at) for findings in by_rule.values())
+            entry = finding.rule, finding.has_lost_message
+            by_entry.setdefault(entry, []).append(finding._replace(queue=queue))
+    return tuple(_build_risk_entry(findings, at) for findings in by_entry.values())
+
+
+def queues_with_losses(processes: list[ClientProcess], at: float) -> set[str]:
+    """Return the queues in which the losses of the list have happened."""
+    return {
+        queue
+        for process in processes
+        if not process.has_been_disconnected_for(FORGET_AFTER_S, at)
+        for queues in process.losses.values()
+        for queue in queues
+    }
 
 
 def _current_violations(processes: list[ClientProcess], at: float) -> Iterator[RuleViolation]:
@@ -56,9 +71,9 @@ def _current_violations(processes: list[ClientProcess], at: float) -> Iterator[R
         name = process.name
         if any(other.name == name for other in successors):
             name = sentences.format_earlier_program_name(name)
-        for rule, queue in process.risks.items():
+        for rule, queues in (process.risks | process.losses).items():
             if rule in process.losses or not is_replaced:
-                yield RuleViolation(rule, process, name, queue)
+                yield RuleViolation(rule, process, name, queues[-1])
 
 
 def _urgency_sort_key(finding: RuleViolation) -> tuple[bool, bool, float]:

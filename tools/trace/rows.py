@@ -1,7 +1,7 @@
 """Work out the rows of the page: each queue with its counts and its retry queues, in order."""
 
 import math
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import replace
 
 from terminal.config import EXCHANGE
@@ -44,8 +44,11 @@ class QueueRowBuilder:
         ready: Mapping[str, int],
         unacked: Mapping[str, int],
         restart_counts: Mapping[str, tuple[int, int]],
+        with_losses: Collection[str] = (),
     ) -> tuple[Queue, ...]:
-        """Return the queues with their counts and retry queues, in the order of the page."""
+        """Return the queues with their counts and retry queues, in the order of the page.
+
+        The queues in `with_losses` have a row even if they no longer exist."""
         bound = topology.queues_bound_to(EXCHANGE)
         with_own_row = self._queues_with_separate_row(topology)
         rows = []
@@ -69,7 +72,8 @@ class QueueRowBuilder:
                 rows.append(queue)
             elif queue.ready or not self._is_obsolete_retry_queue(topology, name):
                 retries.setdefault(topology.retry_target_queue(name), []).append(queue)
-        rows += [Queue(name, missing=True) for name in _deleted_queues(topology, programs)]
+        deleted = _deleted_queues(topology, programs, with_losses)
+        rows += [Queue(name, missing=True) for name in deleted]
         self._queue_names.release_unused_numbers({queue.name for queue in rows})
         rows = [
             replace(
@@ -122,12 +126,16 @@ class QueueRowBuilder:
         )
 
 
-def _deleted_queues(topology: Topology, programs: tuple[ClientProgram, ...]) -> set[str]:
-    """Return the deleted queues of disconnected programs that are still displayed.
+def _deleted_queues(
+    topology: Topology, programs: tuple[ClientProgram, ...], with_losses: Collection[str]
+) -> set[str]:
+    """Return the deleted queues that show a loss, or a disconnected program that is displayed.
 
-    Such a program may have ended before the page has finished animating its messages.
+    Such a program may have ended before the page has finished animating its messages. A queue
+    that the broker has named goes with its program, because each run would add one more row.
     """
     queues = {program.queue for program in programs if program.foreign and program.gone}
+    queues |= {queue for queue in with_losses if not queue.startswith("amq.")}
     return queues - {"", DIRECT_REPLY_TO, *topology.queues, *topology.omitted}
 
 

@@ -39,7 +39,8 @@ export class ExchangeBox {
   show({kind, publishers}, links, scene, work, hiddenQueues) {
     const {unroutable} = work.at(this._place);
     const key = kind === "fanout" ? "" : work.lastPublish(this._place)?.key;
-    setText(this._kind, kind ? `exchange ${kind}` : "no existe todavía");
+    const absence = work.lastPublish(this._place) ? "no existe" : "no existe todavía";
+    setText(this._kind, kind ? `exchange ${kind}` : absence);
     this.element.classList.toggle("missing", !kind);
     const takesDeadLetters = links.some(
       (link) => link.kind === "dead-letters" && link.target === this._place);

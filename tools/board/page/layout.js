@@ -70,7 +70,8 @@ function unusedKitQueues({queues, exchange}, work) {
   if (kitQueues.every(({missing}) => missing)) {
     return work.hasForeignPrograms || queues.some(({kit}) => !kit) ? kitQueues : [];
   }
-  const unused = kitQueues.filter(({name}) => work.hasForeignPrograms && !work.usedQueues.has(name));
+  const unused = kitQueues.filter(({name}) => work.hasForeignPrograms && !work.usedQueues.has(name)
+    && !work.at(`queue:${name}`).lost);
   const hasOthers = queues.some((queue) => queue.bound && !unused.includes(queue));
   return hasOthers || !work.lastPublish(exchange) ? unused : unused.filter(({missing}) => missing);
 }
@@ -115,6 +116,7 @@ function exchangesToDraw(scene, work, queues, links, inLesson, isKitAside) {
     : queuePlaces.includes(source) ? [target] : []));
   const others = inLesson ? [] : scene.exchanges.map(({place}) => place)
     .filter((place) => place !== scene.exchange || !isKitAside || work.lastPublish(place)
+      || scene.programs.some(({foreign, exchanges}) => foreign && exchanges.includes(place))
       || links.some(({source, target}) => [source, target].includes(place)
         && !target.startsWith("queue:")));
   const lostByName = !inLesson && work.at(DEFAULT_EXCHANGE).unroutable ? [DEFAULT_EXCHANGE] : [];
@@ -161,7 +163,7 @@ function publishersOf(scene, work, places, inLesson, isKitAside) {
   // Before it has published, the kit's box stands only where there would be no publisher.
   const isWanted = !isKitAside
     && !foreign.some(({exchanges}) => exchanges.includes(scene.exchange));
-  // In a lesson, that box stands for every publisher.
+  // A lesson draws no other publisher.
   const used = inLesson ? places.filter((place) => work.lastPublish(place)) : work.kitTargets;
   const kit = {id: KIT_PUBLISHER, name: "Publicador",
     exchanges: [...new Set([...isWanted ? [scene.exchange] : [], ...used])]};

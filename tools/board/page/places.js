@@ -16,7 +16,12 @@ export class Places {
     this._boxes = new Map(); // place -> {x, y, width, height} in the diagram
     this._elements = new Map(); // place -> its element
     this._publishers = new Map(); // the id of a publisher -> its box
+    this._foreign = new Set(); // the ids of the programs that are not the kit's
     this._measured = "";
+  }
+
+  notePrograms(programs) {
+    this._foreign = new Set(programs.filter(({foreign}) => foreign).map(({id}) => id));
   }
 
   // Measure the boxes again, and return whether any of them has moved.
@@ -80,7 +85,7 @@ export class Places {
   // Return where a new dot appears: at its publisher, or null if it was not seen there.
   start({state, publisher}) {
     const box = this._publishers.get(publisher) ?? this._boxes.get(`program:${publisher}`)
-      ?? this._publishers.get(KIT_PUBLISHER);
+      ?? (this._foreign.has(publisher) ? null : this._publishers.get(KIT_PUBLISHER));
     return state === "published" && box ? box : null;
   }
 

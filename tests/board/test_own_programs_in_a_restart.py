@@ -1,0 +1,96 @@
+"""What the board shows of a student's programs when the broker forgets their things, in Chromium.
+
+KIT_PICTURES=FOLDER saves a screenshot of each.
+"""
+
+import re
+
+import pika
+import pytest
+
+from tests.board.test_own_programs import Student
+from tests.support.browser import PROJECTOR, box, check_layout, expect, has_totals
+
+pytestmark = pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated")
+
+PERSISTENT = pika.BasicProperties(delivery_mode=2)
+
+
+@pytest.fixture
+def student(own_kit, page):
+    return Student(own_kit, page, empty=False)
+
+
+def restart_broker(student):
+    student.kit.node.stop()
+    expect(student.page.locator("#broker-state")).to_contain_text("parado")
+    student.kit.node.start()
+    expect(student.page.locator("#broker-state")).to_have_text("en marcha")
+
+
+def send_seven(channel, exchange, key, properties=None):
+    for number in range(7):
+        channel.basic_publish(exchange, key, f"Pedido {number}", properties)
+
+
+def assert_only_tienda_has_lost_seven(page, cause):
+    expect(box(page, "pedidos").get_by_text("7 perdidos")).to_be_visible()
+    losses = page.locator("#risk-list li").filter(has_text="Hubo una pérdida")
+    expect(losses).to_have_text([re.compile(f"^Hubo una pérdida: tienda {cause}")])
+    expect(losses).not_to_contain_text("inocente")
+    expect(page.locator("#risk-list")).to_contain_text(f"inocente {cause}")
+    expect(page.locator(".dot.lost")).to_have_count(0)
+
+
+def test_a_programs_messages_stay_under_it_when_a_restart_takes_its_exchange(student, page):
+    with student.connect("pagos") as connection:
+        channel = connection.channel()
+        channel.exchange_declare("cobros", "fanout")
+        channel.queue_declare("facturas", durable=True)
+        channel.queue_bind("facturas", "cobros")
+        send_seven(channel, "cobros", "", PERSISTENT)
+    expect(box(page, "facturas")).to_contain_text("7 listos")
+    restart_broker(student)
+    with pytest.raises(pika.exceptions.ChannelClosedByBroker), student.kit.channel() as channel:
+        channel.exchange_declare("cobros", passive=True)
+    expect(box(page, "Exchange cobros").locator(".kind")).to_have_text("no existe")
+    sent = f"{student.kit.depth('facturas')} enviados, sin confirmación"
+    has_totals(box(page, "pagos"), sent)
+    has_totals(page.locator("#publishers, .publisher"), sent)
+    check_layout(page, "exchange-gone", PROJECTOR)
+
+
+def test_a_loss_is_counted_in_its_queue_and_blamed_on_its_publisher_alone(student, page):
+    with student.connect("tienda") as connection:
+        channel = connection.channel()
+        channel.queue_declare("pedidos", durable=True)
+        send_seven(channel, "", "pedidos")
+    with student.connect("inocente") as connection:
+        channel = connection.channel()
+        channel.queue_declare("saludos", durable=True)
+        channel.basic_publish("", "saludos", "Hola")
+        next(channel.consume("saludos", auto_ack=True))
+    expect(box(page, "pedidos")).to_contain_text("7 listos")
+    assert student.kit.depth("pedidos") == 7
+    restart_broker(student)
+    assert student.kit.depth("pedidos") == 0
+    assert_only_tienda_has_lost_seven(page, "publica mensajes no persistentes")
+    expect(box(page, "saludos")).not_to_contain_text("perdido")
+    check_layout(page, "transient-loss", PROJECTOR)
+
+
+@pytest.mark.heavy(reason="it restarts the broker once more")
+def test_a_queue_that_a_restart_takes_stays_drawn_with_its_losses(student, page):
+    with student.connect("tienda") as connection:
+        channel = connection.channel()
+        channel.queue_declare("pedidos")
+        send_seven(channel, "", "pedidos", PERSISTENT)
+    with student.connect("inocente") as connection:
+        connection.channel().queue_declare("pedidos")
+    expect(box(page, "pedidos")).to_contain_text("7 listos")
+    restart_broker(student)
+    assert_only_tienda_has_lost_seven(page, "declara pedidos")
+    expect(box(page, "pedidos")).to_contain_text("la cola ya no existe")
+    check_layout(page, "queue-gone", PROJECTOR)
+    with pytest.raises(pika.exceptions.ChannelClosedByBroker), student.kit.channel() as channel:
+        channel.queue_declare("pedidos", passive=True)
