@@ -17,6 +17,7 @@ from tests.support import course_project, handout_project
 from tests.support.board_process import Board
 from tests.support.browser import (
     EMAIL,
+    NEXT_FRAMES,
     PROJECTOR,
     SCREENS,
     box,
@@ -385,6 +386,18 @@ def test_the_list_of_risks_leads_to_a_lesson_and_is_part_of_the_saved_page(stude
     expect(page.locator("#risks")).to_contain_text("delivery_mode=2")
     expect(page.get_by_text("Verlo en el experimento 3")).to_be_visible()
     expect(dot(page, "Hello World!")).to_be_visible()
+
+
+def test_in_a_lesson_the_kits_publisher_does_not_count_another_programs_messages(student, page):
+    student.run("send", "Hello World!")
+    page.get_by_role("button", name="Verlo en el experimento 4").click()
+    expect(page.locator("#lesson-number")).to_contain_text("Paso 1")
+    with student.connect("pagos") as connection:
+        connection.channel().basic_publish("user_events", "", "Pago")
+    was_shown(page, "Pago.*email")
+    page.evaluate(NEXT_FRAMES)
+    expect(page.locator("#publisher-programs")).to_contain_text("pagos")
+    has_totals(page.locator("#publishers"))
 
 
 @pytest.mark.heavy(reason="it draws 500 queues in a browser")

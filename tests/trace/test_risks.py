@@ -347,6 +347,16 @@ def test_a_program_that_has_lost_nothing_is_not_named_in_the_loss_of_another():
     assert entries_of(wire, risks.TRANSIENT) == [(True, ("p1",)), (False, ("p2",))]
 
 
+def test_a_loss_names_its_publisher_also_long_after_that_has_ended(wire):
+    publish_and_leave(wire, level=1)
+    wire.at += risk_list.FORGET_AFTER_S
+    assert wire.snapshot().risks == ()
+    restart(wire)
+    for _ in range(2):
+        wire.count(after_s=1.1, q=0)
+    assert entries_of(wire, risks.TRANSIENT) == [(True, ("p1",))]
+
+
 @pytest.mark.parametrize("is_declared_again", [False, True])
 @pytest.mark.parametrize("publisher, blamed", [(1, "p1"), (3, "p2")], ids=["declarer", "other"])
 def test_the_loss_of_a_queue_names_that_queue_and_one_program(is_declared_again, publisher, blamed):

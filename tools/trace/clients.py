@@ -343,18 +343,22 @@ class Processes:
             process.label = label
             process.number = self._lowest_free_name_suffix(process)
 
-    def record_message_loss(self, rule: risks.ReliabilityRule, queue: str, publisher: str) -> None:
+    def record_message_loss(
+        self, rule: risks.ReliabilityRule, queue: str, publisher: str, at: float
+    ) -> None:
         """Record a lost message on the process that caused the loss by breaking `rule`.
 
         That is the message's own publisher, if it has broken the rule. Otherwise a rule about
         a queue counts for the last process that has declared `queue` in that way. The runs before
         it had a queue of the same name, but not this message.
         """
-        own = self.get(publisher)
-        if own and (own.has_broken(rule) or own.has_broken(rule, queue)):
-            own.record_loss(rule, queue)
-        elif declarers := [each for each in self._processes if each.has_broken(rule, queue)]:
-            declarers[-1].record_loss(rule, queue)
+        cause = self.get(publisher)
+        if not (cause and (cause.has_broken(rule) or cause.has_broken(rule, queue))):
+            declarers = (each for each in reversed(self._processes) if each.has_broken(rule, queue))
+            cause = next(declarers, None)
+        if cause:
+            cause.record_loss(rule, queue)
+            cause.lost_at = at
 
     def on_cancelled(self, event: ConsumerCancelled) -> None:
         self._consumers.pop((event.connection, event.channel, event.consumer_tag), None)

@@ -69,6 +69,7 @@ class ClientProcess:
     risks: dict[ReliabilityRule, list[str]] = field(default_factory=dict)
     # Those of `risks` that have lost a message, with the queues in which that happened.
     losses: dict[ReliabilityRule, list[str]] = field(default_factory=dict)
+    lost_at: float = 0.0  # When a queue last lost a message because of it. It may have ended.
     # Whether its first message was persistent, was mandatory, and asked for a confirm.
     precautions: tuple[bool, ...] = ()
 

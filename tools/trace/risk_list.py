@@ -52,10 +52,15 @@ def queues_with_losses(processes: list[ClientProcess], at: float) -> set[str]:
     return {
         queue
         for process in processes
-        if not process.has_been_disconnected_for(FORGET_AFTER_S, at)
+        if not _is_forgotten(process, at)
         for queues in process.losses.values()
         for queue in queues
     }
+
+
+def _is_forgotten(process: ClientProcess, at: float) -> bool:
+    has_recent_loss = bool(process.losses) and at < process.lost_at + FORGET_AFTER_S
+    return process.has_been_disconnected_for(FORGET_AFTER_S, at) and not has_recent_loss
 
 
 def _current_violations(processes: list[ClientProcess], at: float) -> Iterator[RuleViolation]:
@@ -63,7 +68,7 @@ def _current_violations(processes: list[ClientProcess], at: float) -> Iterator[R
 
     A program's next run replaces its findings, except those that have lost a message."""
     for position, process in enumerate(processes):
-        if not process.risks or process.has_been_disconnected_for(FORGET_AFTER_S, at):
+        if not process.risks or _is_forgotten(process, at):
             continue
         later = [] if process.connections else processes[position + 1 :]
         successors = [other for other in later if other.is_role_determined]
