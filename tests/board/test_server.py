@@ -82,6 +82,7 @@ def test_a_full_log_still_draws_the_present(monkeypatch):
     for n in range(7, 1000):
         kept.add(step(n, "b", HELD))
     found = [json.loads(record.text) for record in kept.read()]
+    assert found[0]["scene"].pop("forgotten")["until"] == found[2]["step"]["n"] - 1
     assert found[0] == written(replace(snapshot(5), n=0, at=2.0))
     assert found[1] == written(step(2, "a"))
     assert {entry["step"]["copy"] for entry in found[2:]} == {"b"}

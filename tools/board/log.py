@@ -2,7 +2,7 @@
 
 The size of the log is limited, and the oldest entries are evicted first. What is needed to draw the
 current state is retained: the last evicted snapshot, and the last step of each live copy (one that
-is still in a queue or a consumer).
+is still in a queue or a consumer). So are the totals of the consumers: see forgotten.py.
 """
 
 import json
@@ -11,6 +11,7 @@ import time
 from dataclasses import dataclass, replace
 
 from terminal.config import EXCHANGE
+from tools.board.forgotten import Forgotten
 from tools.trace.entries import LEAVING, LogEntry, Snapshot, Step
 
 MAX_BYTES = 16_000_000  # of JSON: about 20 s at 100 events per second
@@ -29,6 +30,7 @@ class LogRecord:
     at: float
     copy: str  # the copy id of a step; "" for a snapshot
     text: bytes
+    entry: LogEntry  # to be counted when it is evicted
 
 
 class Log:
@@ -45,6 +47,7 @@ class Log:
         self._last_steps: dict[str, int] = {}  # live copy -> the number of its last step
         self._evicted_snapshot: LogRecord | None = None  # the latest
         self._evicted_steps: dict[str, LogRecord] = {}  # live copy -> its last step, oldest first
+        self._forgotten = Forgotten()
 
     @property
     def last_sequence_number(self) -> int:
@@ -70,7 +73,7 @@ class Log:
             fields = {"step" if copy else "scene": vars(entry) | {"n": self._sequence}}
             # Text from an event may contain a lone surrogate, which UTF-8 cannot encode.
             text = _to_json(fields).encode("utf-8", "replace")
-            self._records.append(LogRecord(self._sequence, entry.at, copy, text))
+            self._records.append(LogRecord(self._sequence, entry.at, copy, text, entry))
             self._bytes += len(text)
             if isinstance(entry, Snapshot):
                 self.snapshot = entry
@@ -89,6 +92,7 @@ class Log:
             self._records.clear()
             self._evicted_steps.clear()
             self._last_steps.clear()
+            self._forgotten = Forgotten()
             self._bytes = 0
             self._sequence += 1  # the gap in the numbers makes every page start over
             self.add(Snapshot(0, time.time(), "up", EXCHANGE, (), ()))
@@ -119,6 +123,7 @@ class Log:
             record = self._records[count]
             count += 1
             self._bytes -= len(record.text)
+            self._forgotten.add(record.n, record.entry)
             if not record.copy:
                 self._evicted_snapshot = record
             elif self._last_steps.get(record.copy) == record.n:
@@ -142,4 +147,7 @@ class Log:
             at = min(record.at for record in (self._evicted_snapshot, *steps[:1]))
         fields = json.loads(self._evicted_snapshot.text)
         fields["scene"] |= {"n": 0, "at": at}
-        return [LogRecord(0, at, "", json.dumps(fields).encode()), *steps]
+        if self._forgotten.until:
+            fields["scene"]["forgotten"] = self._forgotten.as_json()
+        text = json.dumps(fields).encode()
+        return [replace(self._evicted_snapshot, n=0, at=at, text=text), *steps]

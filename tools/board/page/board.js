@@ -63,8 +63,9 @@ let shownUntil = 0; // the number of the last entry that has been drawn, or give
 const uncounted = new Set(); // the steps up to that entry whose dots have not arrived yet
 let catchUp = null; // {timer, deadline} while a redraw is due
 
-// The board shows another vhost now.
+// The board shows another vhost now, or has evicted what this page had yet to read.
 log.onReset = () => {
+  uncounted.clear();
   choose(null);
   prediction.close();
   work.forgetPrograms();
@@ -80,7 +81,8 @@ export function receive(rawEntries) {
   const scenes = added.map(({scene}) => scene).filter(Boolean);
   const steps = added.map(({step}) => step).filter(Boolean);
   const isFollowing = time.isLive && !document.hidden && !saved;
-  const isOld = added[0].at <= Date.now() / 1000 - MAX_ANIMATED_AGE_S;
+  const isOld = added[0].at <= Date.now() / 1000 - MAX_ANIMATED_AGE_S
+    || shownUntil < log.forgotten.until;
   scenes.forEach((scene) => news.noteConsumers(scene));
   if (isFollowing && !isOld && !catchUp) {
     animate(scenes, steps);
@@ -205,7 +207,7 @@ function showMoment(n, how) {
     forgetStatus();
   }
   code?.hideMark(n !== log.last); // it is that of the latest step
-  if (n < before) {
+  if (n < before || before < log.forgotten.until) {
     recountWork();
   } else {
     work.count(log.between(before, n));
@@ -219,6 +221,7 @@ function showMoment(n, how) {
 
 // Count the whole log again, up to the moment that is shown.
 function recountWork() {
+  [...uncounted].filter(({n}) => n <= log.forgotten.until).forEach((step) => uncounted.delete(step));
   work.reset();
   work.count(log.between(-Infinity, shownUntil).filter(({step}) => !uncounted.has(step)));
 }

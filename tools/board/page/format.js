@@ -16,6 +16,11 @@ export function duration(seconds) {
     minimumFractionDigits: digits, maximumFractionDigits: digits})} s`;
 }
 
+// Every count of what has happened is written here. isPartial: more may have happened, uncounted.
+export function total(text, isPartial) {
+  return isPartial ? `al menos ${text}` : text;
+}
+
 export function plural(count, one, many) {
   return `${COUNT.format(count)} ${count === 1 ? one : many}`;
 }

@@ -1,6 +1,8 @@
-// All that the page was told, in order. Of what was before its first entry only the picture is left.
+// All that the page was told, in order. Of what was before its first entry, only the picture and
+// the totals are left.
 
 import {readEntry} from "./entries.js";
+import {Forgotten} from "./forgotten.js";
 import {withKitQueues} from "./kit.js";
 import {Picture} from "./picture.js";
 
@@ -17,6 +19,7 @@ export class Log {
   _begin() {
     this.entries = [];
     this._before = new Picture(); // the first entry
+    this.forgotten = new Forgotten();
     this.latest = new Picture();
     this._steps = new Map(); // copy -> its steps
     this._recent = null; // {n, picture} of the last call of pictureAt()
@@ -38,6 +41,9 @@ export class Log {
       if (entry.scene && this._offersExample) {
         entry.scene.queues = withKitQueues(entry.scene.queues);
       }
+      if (entry.scene?.forgotten.until) {
+        this.forgotten = new Forgotten(entry.scene);
+      }
       this.latest.take(entry);
       this.entries.push(entry);
       if (entry.step) {
@@ -55,6 +61,7 @@ export class Log {
   _forget() {
     for (const entry of this.entries.splice(0, EVICTED_AT_ONCE)) {
       this._before.take(entry);
+      this.forgotten.take(entry);
       const steps = this._steps.get(entry.step?.copy);
       steps?.shift();
       if (steps?.length === 0) {

@@ -2,7 +2,7 @@
 
 import {make} from "./dom.js";
 import {labelOf, sign} from "./dot.js";
-import {plural} from "./format.js";
+import {plural, total} from "./format.js";
 
 // Each kind has a sign, and the words after a count of one and of many. `past` is what happened to a
 // message, if those words do not say it. The totals stand in this order.
@@ -81,8 +81,14 @@ function drawFullestForm(list, state) {
       }
     }
   }
-  list.replaceChildren(...totalsOf(state.outcomes, state.isPartial).map(
-    ({kind, count}) => item(kind, make("strong", "outcome", String(count)))));
+  // Where only the numbers fit, they still say that they are too low: in words, or with a sign.
+  for (const write of [total, (count, isPartial) => (isPartial ? `≥${count}` : count)]) {
+    list.replaceChildren(...totalsOf(state.outcomes, state.isPartial).map(({kind, count}) => (
+      item(kind, make("strong", "outcome", write(String(count), state.isPartial))))));
+    if (fits(SMALL_SIZE)) {
+      return;
+    }
+  }
 }
 
 // Outcomes that arrive in the next REDRAW_MS are drawn together, at the end of that time.
@@ -123,9 +129,9 @@ function* formsWithTotals({outcomes, isPartial, named}) {
 }
 
 function totalsOf({totals}, isPartial) {
-  return [...KINDS].filter(([kind]) => totals.has(kind)).map(([kind, {one, many}], index) => ({
+  return [...KINDS].filter(([kind]) => totals.has(kind)).map(([kind, {one, many}]) => ({
     kind, count: totals.get(kind),
-    text: `${isPartial && !index ? "al menos " : ""}${plural(totals.get(kind), one, many)}`}));
+    text: total(plural(totals.get(kind), one, many), isPartial)}));
 }
 
 // Only an event has an id. Two other messages with the same text are not copies of each other.

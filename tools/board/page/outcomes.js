@@ -45,6 +45,12 @@ export class Outcomes {
     return this;
   }
 
+  // Add outcomes of which only the number is known.
+  addCount(kind, count) {
+    this._count(kind, count);
+    this.merged = null;
+  }
+
   _count(kind, count) {
     if (count > 0) {
       this.totals.set(kind, (this.totals.get(kind) ?? 0) + count);
