@@ -88,7 +88,7 @@ def write_acks(log: WrittenLog, program, count: int) -> None:
 
 
 @pytest.mark.parametrize(
-    ("is_busy", "since", "expected"),
+    "is_busy, since, expected",
     [
         (False, 2, f"{EVENTS} acks, 1 fallo"),
         (True, 2, f"al menos {EVENTS} acks, al menos 1 fallo"),

@@ -39,8 +39,8 @@ class Forgotten:
         if not consumer or len(self._settled) >= MAX_COUNTS:
             self._is_partial = True
             return
-        who = consumer.queue, consumer.name, consumer.ours
-        self._settled[(*who, step.state, step.reason, step.comeback)] += 1
+        key = consumer.queue, consumer.name, consumer.ours, step.state, step.reason, step.comeback
+        self._settled[key] += 1
 
     def as_json(self) -> dict[str, Any]:
         return {
