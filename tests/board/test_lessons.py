@@ -15,7 +15,17 @@ from tools.lessons import excerpts, page, parser, waiting
 from tools.lessons.conditions import KEYWORDS, ConditionChecker
 from tools.lessons.player import StepPlayer
 from tools.lessons.progress import Progress
-from tools.trace.entries import DEAD, DONE, QUEUED, SURVIVED, ClientProgram, Queue, Snapshot, Step
+from tools.trace.entries import (
+    DEAD,
+    DONE,
+    PUBLISHED,
+    QUEUED,
+    SURVIVED,
+    ClientProgram,
+    Queue,
+    Snapshot,
+    Step,
+)
 
 [EXAMPLE] = re.findall(
     r"```ini\n(.*?)```", (ROOT / "docs/docentes/lecciones.md").read_text("utf-8"), re.S
@@ -59,6 +69,7 @@ def test_the_example_of_the_page_is_read_as_editors_save_it(tmp_path, encoding):
         ("[a]\nhaz = matar", "«matar»"),
         ("[a]\nhaz = publicar -> email: baila", "«email: baila»"),
         ("[a]\ncon = correo", "«correo»"),
+        ("[a]\ncon = broker", "línea 2.*«broker»"),
         ("[a]\nhaz = suscribir email", "línea 2.*falta un nombre"),
         ("[a]\nhaz = enviar fanout=x", "línea 2.*falta una clave"),
         ("[a]\nsuscriptores =\n  uno\n  dos topic=", "línea 4.*falta una clave"),
@@ -101,6 +112,30 @@ def test_a_wrong_file_gets_a_sentence_that_says_where(tmp_path, text, words):
         ("haz = ritmo 20", "línea 2.*de 0 a 10"),
         ("haz = ritmo 1 veces=2", "línea 2.*falta el consumidor"),
         ("haz = reenviar email", "línea 2.*«email».*no se tiene en cuenta"),
+        ("haz = parar email lento", "línea 2.*«lento».*no se tiene en cuenta"),
+        ("haz = frenar email prefetch=1", "línea 2.*«prefetch=1»"),
+        ("haz = simular unroutable email", "línea 2, «email».*«unroutable»"),
+        ("haz = simular nombre=Ana", "línea 2.*«nombre=Ana»"),
+        ("haz = parar email loyalty", "línea 2, «email» no puede ir junto con «loyalty»"),
+        ("haz = publicar cuántos=2 cuántos=3", "línea 2, «cuántos=2»"),
+        ("haz = ritmo 1 email", "línea 2, «email» necesita «veces»"),
+        ("con = email lento atascado\nhaz = publicar", "línea 2, «lento»"),
+        ("haz = publicar -> email: espera, email_queue: ack", "línea 2, «email: espera»"),
+        ("haz = publicar -> email listos 1, email listos 2", "línea 2, «email listos 1»"),
+        ("haz = publicar -> 2 eventos, 3 eventos", "línea 2, «2 eventos»"),
+        ("haz = reiniciar -> broker parado, broker reiniciado", "línea 2, «broker parado»"),
+        ("haz = publicar -> email_queue.retry.1s listos 1", "línea 2, «.retry.1s»"),
+        ("haz = publicar -> exchange listos 0", "línea 2.*siempre 0"),
+        ("haz = publicar -> bandeja 0", "línea 2.*«registrar»"),
+        ("haz = arrancar email -> 3 eventos", "línea 2.*no publica"),
+        ("haz = publicar ->", "línea 2.*ninguna condición"),
+        ("haz = publicar\nsuscriptores = uno\n uno topic=a", "línea 4.*repite el nombre"),
+        ("haz = publicar\ncontadores = siguen", "línea 3, «contadores»"),
+        ("colas = classic", "línea 2, «colas».*«haz»"),
+        ("opciones = * Sí\n No", "línea 2, «opciones»"),
+        ("[lección] de hoy", "línea 2, «de hoy»"),
+        ("[lección]\npregunta = ¿Y?", "línea 3, «pregunta» necesita «respuesta»"),
+        ("pregunta = ¿Y?\n[lección]\npredice = ¿Qué?", "línea 4, «predice»"),
         ("haz = simular transient veces=2", "línea 2.*flaky"),
         ("haz = publicar -> 600 eventos, email: ack", "línea 2.*de 1 a 300"),
         ("haz = $ abre {gestión} → Queues", "línea 2.*parte del comando"),
@@ -147,7 +182,7 @@ def test_an_indented_line_is_text(tmp_path, line, layout):
         ("[Lección]\nhaz = publicar\n[b]", ["Lección", "b"]),
         ("[Lección]\npregunta = ¿Y?", ["Lección"]),
         ("[DEFAULT]\ncon = email\n[a]\n[DEFAULT]\nidea = x\n[b]", ["a", "b"]),
-        ("[a]\ncon = " + "email, " * 20, ["a"]),
+        ("[a]\nhaz = publicar\ncon = " + "email, " * 20, ["a"]),
     ],
 )
 def test_the_steps_that_an_earlier_version_found_are_found(tmp_path, text, titles):
@@ -169,6 +204,26 @@ def test_the_tasks_and_consumers_that_an_earlier_version_read_are_read(tmp_path)
     ]
     assert step.tasks[0].action == {"do": "publish", "count": 5000, "level": 3, "nombre": "A → B"}
     assert lesson.warnings == []
+
+
+def test_consumers_without_a_comma_between_them_keep_their_own_options(tmp_path):
+    lesson = lesson_of(tmp_path, "[a]\ncon = lento email loyalty atascado email\nhaz = publicar")
+    consumers = [(each["consumer"], each.get("pace")) for each in lesson.steps[0].consumers]
+    assert consumers == [("email", "slow"), ("loyalty", "stuck"), ("email", None)]
+    assert lesson.warnings == []
+
+
+@pytest.mark.parametrize("messages, is_done", [("", False), ("aab", False), ("abc", True)])
+def test_a_number_of_events_without_a_path_counts_those_that_are_published(
+    tmp_path, messages, is_done
+):
+    lesson = lesson_of(tmp_path, "[a]\nhaz = publicar cuántos=3 -> 3 eventos")
+    player = StepPlayer(lesson, 0, Snapshot(0, 0, "up", "", (), ()))
+    player.handle_trace_entry(Step(0, 0, "c", "old", "old", "", DONE, "queue:email_queue", ""))
+    for name in messages:
+        player.handle_trace_entry(Step(0, 0, name, name, name, "", PUBLISHED, "exchange:x", ""))
+    player.complete_satisfied_tasks()
+    assert player.is_done == is_done
 
 
 def test_a_lesson_is_read_as_people_type_it(tmp_path):
@@ -284,7 +339,7 @@ def test_the_progress_of_a_long_lesson_compares_each_title_once(tmp_path):
     progress = Progress(tmp_path)
     progress.mark_completed(lesson, 0)
     assert all(progress.completion_by_step(lesson))
-    assert Title.comparisons <= len(titles) + 1
+    assert Title.comparisons <= len(titles) + 3  # saving compares the step and the position
 
 
 def test_a_lesson_that_was_edited_is_read_again(tmp_path):
@@ -496,6 +551,22 @@ def test_progress_outlives_the_board_and_a_damaged_file(tmp_path):
     (tmp_path / "lecciones.json").write_text("[1")
     Progress(tmp_path).mark_completed(lesson, 1)
     assert Progress(tmp_path).completion_by_step(lesson) == [False, True, False]
+
+
+@pytest.mark.parametrize(
+    "stored, step",
+    [
+        ({"mía.ini": ["a"]}, 1),
+        ({"mía.ini": ["a", "c"]}, 1),
+        ({"mía.ini": ["a", "b", "c"]}, 0),
+        ({"mía.ini": ["a"], "positions": {"mía.ini": "c"}}, 2),
+        ({"mía.ini": ["a"], "positions": {"mía.ini": "renamed"}}, 1),
+        ({"mía.ini": ["a"], "positions": ["damaged"]}, 1),
+    ],
+)
+def test_stored_progress_says_where_a_lesson_goes_on(tmp_path, stored, step):
+    (tmp_path / "lecciones.json").write_text(json.dumps(stored))
+    assert Progress(tmp_path).step_to_resume(lesson_of(tmp_path, "[a]\n[b]\n[c]")) == step
 
 
 def test_a_task_that_needs_the_broker_down_waits_for_that_and_for_the_outbox(tmp_path):

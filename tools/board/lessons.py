@@ -48,6 +48,7 @@ class LessonSummary(TypedDict, total=False):
     name: str
     title: str
     done: list[bool]  # for each step
+    step: int  # at which it goes on
     summary: str  # what was learned
     outlook: str  # what comes next
     command: str  # what to type next, if no lesson follows
@@ -98,6 +99,7 @@ class LessonController:
         self._log = log
         self._scripts = scripts
         self._ensure_broker = ensure_broker
+        self._is_consuming = is_consuming
         self._work = work
         self._since = 0
         self.inventory = MessageInventory(work.published, lambda: self._latest_snapshot)
@@ -161,7 +163,7 @@ class LessonController:
     # ------------------------------------------------------------ status for the page
 
     def status(self, with_list: bool) -> LessonsStatus:
-        """Return the state of the lesson mode, and save the progress if the step is complete."""
+        """Return the state of the lesson mode, and save the progress."""
         result: LessonsStatus = {
             "chosen": self._has_chosen,
             "changing": self._setup_lock.locked(),
@@ -179,13 +181,17 @@ class LessonController:
             if player := self._player:
                 player.complete_satisfied_tasks()
                 result["playing"] = player.status()
+                self._save_progress(player)
             result["since"] = self._since
             result["position"] = self._log.last_sequence_number
-        if player and player.is_done:
-            self._progress.mark_completed(player.lesson, player.number)
         if with_list:
             result["lessons"] = list(self._iter_lesson_summaries())
         return result
+
+    def _save_progress(self, player: StepPlayer) -> None:
+        """Call it with the player's lock, so that an earlier step is never saved last."""
+        mark = self._progress.mark_completed if player.is_done else self._progress.mark_reached
+        mark(player.lesson, player.number)
 
     def _iter_lesson_summaries(self) -> Iterator[LessonSummary]:
         for file in parser.files():
@@ -198,6 +204,7 @@ class LessonController:
                     "name": file.name,
                     "title": lesson.title,
                     "done": self._progress.completion_by_step(lesson),
+                    "step": self._progress.step_to_resume(lesson),
                     "summary": lesson.texts.get("resumen", ""),
                     "outlook": lesson.texts.get("después", ""),
                     "command": use_venv_python(lesson.texts.get("comando", "")),
@@ -211,7 +218,7 @@ class LessonController:
         step = lesson.steps[number]
         config.require_course_exchange("Las lecciones")
         with self._hold_setup_lock():
-            keeps_messages = self._follows_completed_step(lesson, number) and not step.starts_empty
+            keeps_messages = self._follows_completed_step(lesson, number)
             if step.tasks:
                 settings = self._ensure_broker()
                 self._management_url = settings.management_url
@@ -224,6 +231,7 @@ class LessonController:
                     self._reset_page_counters()
             with self._player_lock:
                 self._player = StepPlayer(lesson, number, self._latest_snapshot)
+                self._save_progress(self._player)
         return lesson.title
 
     def _continue_step(self, _: Request) -> str:
@@ -308,10 +316,9 @@ class LessonController:
         return bool(
             current
             and current.is_done
-            and current.step.tasks
             and current.lesson.name == lesson.name
             and current.number + 1 == number
-            and current.step.queue_type == lesson.steps[number].queue_type
+            and lesson.steps[number].can_keep_messages_of(current.step)
         )
 
     def _reset_queues(
@@ -358,7 +365,8 @@ class LessonController:
     def _start_consumers(self, step: LessonStep, keeps_service: bool) -> None:
         """Stop the board's scripts that the step does not need, and start those that it lacks.
 
-        A consumer that runs in a terminal is used instead if the step sets no options for it."""
+        A consumer that runs in a terminal is used instead if the step sets no options for it.
+        One that has lost its connection is replaced: while it is stuck, it does not reconnect."""
         in_terminals = [
             {"do": "start", "consumer": queue_alias(program.queue)}
             for program in self._latest_snapshot.programs
@@ -367,10 +375,12 @@ class LessonController:
         unneeded = self._scripts.list_running()
         if keeps_service:  # Its database has the count of the users.
             unneeded = [run for run in unneeded if run.command[0] != "users_service"]
+        connected = [run for run in unneeded if self._is_consuming(run.script.script_pid)]
 
         def claim_running_script(command: tuple[str, ...]) -> ScriptRun | None:
-            run = next((candidate for candidate in unneeded if candidate.command == command), None)
+            run = next((candidate for candidate in connected if candidate.command == command), None)
             if run:
+                connected.remove(run)
                 unneeded.remove(run)
             return run
 
@@ -385,7 +395,9 @@ class LessonController:
         self._scripts.stop(unneeded)  # first, because a subscriber's queue is exclusive
         needed = [run or self._scripts.start(*command) for command, run in subscribers]
         for action, run in consumers:
-            if run or dict(action) not in in_terminals:
+            if not run and dict(action) in in_terminals:
+                in_terminals.remove(dict(action))  # it stands for only one of the step's
+            else:
                 needed.append(run or self._scripts.start(*build_consumer_command(action)))
                 self._scripts.set_consumer_speed(needed[-1], action.get("pace", "fast"))
         self._wait_for_consumers(needed)

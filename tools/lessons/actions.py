@@ -15,6 +15,7 @@ from simulate_fail_publisher import MODES
 from tools.lessons.spelling import (
     LessonSyntaxError,
     WarningCallback,
+    describe_ignored,
     find_known_word,
     normalize,
     quote,
@@ -80,13 +81,17 @@ ROUTING_KEY = re.compile(r"[\w.*#-]{1,100}")
 SUBSCRIBER_NAME = re.compile(r"[^\W_]{1,30}")
 BROKER_ACTS = {"matar broker": "kill", "arrancar broker": "start"}
 MAX_LENGTH = 1000  # of an action, in characters
-# With any other of these keys, the action could never match the request of its button.
-RESTRICTED_KEYS = {
+PUBLISHING_ACTIONS = {"publish", "fail", "rate", "send", "register", "type"}
+ACTIONS_BY_OPTION = {  # the actions on which each option has an effect
     "count": {"publish", "fail"},
     "level": {"publish"},
     "mode": {"fail"},
     "times": {"fail", "rate"},
     "consumer": {"fail", "rate", *CONSUMER_ACTIONS},
+    "pace": {"start"},
+    "prefetch": {"start"},
+    "nombre": {"publish", "register"},
+    "rate": {"rate"},
 }
 BROKER_LABELS = {
     "restart": "Reiniciar el broker",
@@ -133,12 +138,16 @@ def parse(text: str, warn: WarningCallback) -> Action:
     if do in ("subscribe", "send"):
         return _parse_routing_action(do, words, text)
     action: dict[str, object] = {"do": do, **DEFAULTS.get(do, {})}
+    written: dict[str, str] = {}  # the word that has set each key
     for word in words:
         key, value = _parse_option(do, word, warn)
-        if do in RESTRICTED_KEYS.get(key, {do}):
-            action[key] = value
-        else:
-            warn(f"{quote(word)} no se puede usar con «{verb}», y no se tiene en cuenta")
+        if do not in ACTIONS_BY_OPTION[key]:
+            warn(describe_ignored(word, f"no se puede usar con «{verb}»"))
+            continue
+        if key in written:
+            warn(describe_ignored(written[key], f"no puede ir junto con {quote(word)}"))
+        written[key] = word
+        action[key] = value
     if "consumer" not in action:
         no_consumer = f"en {quote(text)} falta el consumidor: {', '.join(CONSUMERS)}"
         if do in CONSUMER_ACTIONS:
@@ -146,9 +155,18 @@ def parse(text: str, warn: WarningCallback) -> Action:
         if do == "rate" and "times" in action:
             warn(no_consumer)
     if do == "fail" and "times" in action and action["mode"] != "flaky":
-        warn("«veces» solo se puede usar con «flaky», y no se tiene en cuenta")
+        warn(describe_ignored("veces", "solo se puede usar con «flaky»"))
         del action["times"]
+    if action.get("mode") == "unroutable" and "consumer" in written:
+        warn(describe_ignored(written["consumer"], "no se puede usar con «unroutable»"))
+    if do == "rate" and "consumer" in action and not ("times" in action and action["rate"]):
+        warn(describe_ignored(written["consumer"], "necesita «veces» y un ritmo mayor que 0"))
     return cast(Action, action)
+
+
+def find_consumer(word: str) -> str:
+    """Return the consumer of the kit that the word names, or "" if there is none."""
+    return find_known_word(normalize(word).removesuffix("_queue"), CONSUMERS)
 
 
 def _parse_routing_action(do: str, words: list[str], text: str) -> Action:
@@ -191,7 +209,7 @@ def _parse_option(do: str, word: str, warn: WarningCallback) -> tuple[str, objec
         if not NAME.fullmatch(value):
             warn(f"{quote(word)} no es posible: un nombre tiene de 1 a 200 caracteres de texto")
         return "nombre", value
-    if consumer := find_known_word(normalize(word).removesuffix("_queue"), CONSUMERS):
+    if consumer := find_consumer(word):
         return "consumer", consumer
     if mode := find_known_word(word, MODES):
         return "mode", mode

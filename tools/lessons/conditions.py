@@ -4,7 +4,8 @@ A lesson file has these kinds of condition:
 
     email listos 3+             a current count
     email: recibe vuelve ack    the path of a message at one consumer, in this order
-    3 eventos                   how many messages must have taken all the paths; one by default
+    3 eventos                   how many messages must have taken all the paths; one by default.
+                                Without a path, how many must have been published
     broker reiniciado           the broker has stopped and started again
     broker parado               the broker is down
     bandeja 1                   how many events wait in the outbox of users_service.py
@@ -21,6 +22,7 @@ from tools.lessons.excerpts import SCRIPTS
 from tools.lessons.spelling import (
     LessonSyntaxError,
     WarningCallback,
+    describe_ignored,
     normalize,
     quote,
     unrecognized_text_error,
@@ -71,7 +73,8 @@ class CompletionConditions:
 
     counts: dict[str, str] = field(default_factory=dict)  # such as {"email listos": "3+"}
     paths: dict[str, list[str]] = field(default_factory=dict)  # keywords, by queue alias
-    events: int = 1
+    events: int = 1  # that must have taken the paths
+    published: int = 0
     restarted: bool = False
     stopped: bool = False
 
@@ -103,6 +106,8 @@ class QueueAliasRegistry:
 
     def resolve(self, name: str, warn: WarningCallback) -> str:
         """Return the alias of a queue, however its name is written."""
+        if suffix := name.lower().partition("_queue.")[2]:
+            warn(describe_ignored(f".{suffix}", f"no distingue una cola de {queue_alias(name)}"))
         if known := self._known.get(normalize(queue_alias(name.lower()))):
             return known
         if not self._accepts_any:
@@ -117,15 +122,21 @@ class QueueAliasRegistry:
 def parse(text: str, queues: QueueAliasRegistry, warn: WarningCallback) -> CompletionConditions:
     """Parse comma-separated conditions. Raises LessonSyntaxError."""
     conditions = CompletionConditions()
+    written: dict[str, str] = {}  # the condition about each subject
     for condition in (" ".join(part.split()) for part in text.split(",")):
         if match := PATH_CONDITION.fullmatch(condition):
-            conditions.paths[queues.resolve(match[1], warn)] = match[2].lower().split()
+            alias = queues.resolve(match[1], warn)
+            subject = f"{alias}:"
+            conditions.paths[alias] = match[2].lower().split()
         elif match := COUNT_CONDITION.fullmatch(condition):
-            name = condition.split()[0].lower()
+            subject = condition.split()[0].lower()
             if match[1]:
-                name = f"{queues.resolve(match[1], warn)} {match[2].lower()}"
-            conditions.counts[name] = match[3].lower()
+                subject = f"{queues.resolve(match[1], warn)} {match[2].lower()}"
+            if subject.startswith(f"{EXCHANGE} "):
+                warn(f"{quote(condition)} cuenta siempre 0, porque un exchange no es una cola")
+            conditions.counts[subject] = match[3].lower()
         elif match := EVENTS_CONDITION.fullmatch(condition):
+            subject = "events"
             conditions.events = int(match[1])
             if not 1 <= conditions.events <= MAX_COPIES_PER_QUEUE:
                 warn(
@@ -133,11 +144,18 @@ def parse(text: str, queues: QueueAliasRegistry, warn: WarningCallback) -> Compl
                     f" {MAX_COPIES_PER_QUEUE} eventos"
                 )
         elif condition.lower() == "broker reiniciado":
-            conditions.restarted = True
+            subject = "broker"
+            conditions.restarted, conditions.stopped = True, False
         elif condition.lower() == "broker parado":
-            conditions.stopped = True
+            subject = "broker"
+            conditions.restarted, conditions.stopped = False, True
         else:
             raise unrecognized_text_error(condition)
+        if subject in written:
+            warn(describe_ignored(written[subject], f"no puede ir junto con {quote(condition)}"))
+        written[subject] = condition
+    if "events" in written and not conditions.paths:
+        conditions.published = conditions.events
     return conditions
 
 
@@ -165,6 +183,7 @@ class ConditionChecker:
         self._paths: dict[str, dict[str, list[str]]] = {}
         self._copies: dict[str, tuple[str, str]] = {}  # copy id -> queue alias and last state
         self._outbox = 0
+        self.published: set[str] = set()  # the ids of new messages, up to MAX_MESSAGES
         self.reset_for_new_task()
         self.handle_trace_entry(snapshot)
 
@@ -209,6 +228,7 @@ class ConditionChecker:
                 if not self._is_count_condition_met(name, expected)
             },
             paths=paths,
+            published=conditions.published if len(self.published) < conditions.published else 0,
             restarted=conditions.restarted and not self.was_down,
             stopped=conditions.stopped and self.snapshot.broker != "down",
         )
@@ -258,6 +278,8 @@ class ConditionChecker:
             self._ranges[name] = min(minimum, count), max(maximum, count)
 
     def _handle_message_step(self, step: Step) -> None:
+        if step.state == entries.PUBLISHED and len(self.published) < MAX_MESSAGES:
+            self.published.add(step.message)
         alias, previous_state = self._copies.pop(step.copy, ("", ""))
         alias = alias or self._find_queue_alias(step)
         if step.state not in entries.LEAVING:

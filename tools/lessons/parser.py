@@ -1,10 +1,11 @@
 """Read a file of lecciones/ into steps and their tasks."""
 
 import unicodedata
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import cache, cached_property, lru_cache, partial
+from itertools import pairwise
 from pathlib import Path
 from typing import TypeVar
 
@@ -24,6 +25,7 @@ from tools.lessons.sections import (
 )
 from tools.lessons.spelling import (
     LessonSyntaxError,
+    describe_ignored,
     find_known_word,
     normalize,
     unrecognized_text_error,
@@ -68,6 +70,7 @@ STEP_KEYS = {
     "idea",
     "notas",
 }
+SETUP_KEYS = ("con", "suscriptores", "colas", "empieza", "contadores")  # they prepare the tasks
 KEYS_BY_SPELLING = {normalize(key): key for key in HEADER_KEYS | STEP_KEYS}
 MAX_BYTES = 1_000_000
 MAX_CONSUMERS = 50  # that a step starts; each is a process
@@ -127,6 +130,11 @@ class LessonStep:
             named.add(task.action.get("consumer", "all"))
             named.update(task.until.queue_aliases if task.until else ())
         return sorted(named - {"all"})
+
+    def can_keep_messages_of(self, previous: "LessonStep | None") -> bool:
+        """Return whether this step can continue on the queues that the previous one leaves."""
+        is_alike = previous and previous.tasks and previous.queue_type == self.queue_type
+        return bool(is_alike) and not self.starts_empty
 
 
 @dataclass
@@ -207,8 +215,8 @@ def _parse_lesson(file: Path, text: str) -> Lesson:
 
 def _parse_sections(file: Path, by_title: dict[str, Section]) -> Lesson:
     of_steps = dict(by_title)
-    defaults = of_steps.pop(DEFAULT_SECTION, {})
-    header = of_steps.pop(_find_header_title(by_title), {})
+    defaults = of_steps.pop(DEFAULT_SECTION, Section())
+    header = of_steps.pop(_find_header_title(by_title), Section())
     _reject_misplaced_keys(header, HEADER_KEYS, f"va en un paso, no en [{HEADER_SECTION}]")
     texts = {key: value.text for key, value in header.items()}
     queues = conditions.QueueAliasRegistry(texts.get("otras colas", "").replace(",", " ").split())
@@ -221,7 +229,15 @@ def _parse_sections(file: Path, by_title: dict[str, Section]) -> Lesson:
     ]
     if not steps:
         raise LocatedSyntaxError("no hay ningún paso")
+    if steps[0].question:
+        _warn_of_ignored(header, ["predice"], "sobra si el primer paso tiene «pregunta»")
     steps[0].question = steps[0].question or texts.get("predice", "")
+    if not texts.get("respuesta"):
+        _warn_of_ignored(header, ["pregunta", "opciones"], "necesita «respuesta»")
+    elif not texts.get("pregunta"):
+        _warn_of_ignored(header, ["opciones"], "necesita «pregunta»")
+    for section, step, previous in zip(of_steps.values(), steps, [None, *steps]):
+        _warn_of_keys_without_effect(section, step, previous)
     steps += _build_closing_steps(header, sources)
     return Lesson(
         file.name, texts.get("título", file.stem), texts, steps, sections.collect_warnings(by_title)
@@ -241,7 +257,27 @@ def _find_header_title(by_title: dict[str, Section]) -> str:
     return "" if is_step else title
 
 
-def _reject_misplaced_keys(section: Section, known: set[str], where: str) -> None:
+def _warn_of_keys_without_effect(
+    section: Section, step: LessonStep, previous: LessonStep | None
+) -> None:
+    """Check the step's own keys. One that it inherits may be meant for other steps."""
+    if not step.tasks:
+        _warn_of_ignored(section, SETUP_KEYS, "solo sirve en un paso con «haz»")
+        if not step.question:
+            _warn_of_ignored(section, ["opciones"], "necesita «pregunta» o «haz»")
+    elif not step.can_keep_messages_of(previous):
+        _warn_of_ignored(section, ["contadores"], "no sirve en un paso que vacía las colas")
+
+
+def _warn_of_ignored(section: Section, keys: Iterable[str], reason: str) -> None:
+    for key in keys:
+        if key in section and section[key].text:
+            section[key].lines[0].add_warning(describe_ignored(key, reason))
+
+
+def _reject_misplaced_keys(
+    section: Mapping[str, MultilineValue], known: set[str], where: str
+) -> None:
     for key, value in section.items():
         if key not in known:
             with add_line_number_to_errors(value.lines[0]):
@@ -278,7 +314,7 @@ def _build_closing_steps(header: Section, sources: Mapping[str, Path]) -> list[L
 
 def _parse_step(
     title: str,
-    section: Section,
+    section: Mapping[str, MultilineValue],
     parse_subscribers: Callable[[MultilineValue], list[actions.Action]],
     parse_tasks: Callable[[MultilineValue], list[LessonTask]],
     sources: Mapping[str, Path],
@@ -317,7 +353,9 @@ def _parse_allowed_value(value: MultilineValue, *known: str) -> str:
 
 
 def _parse_consumers(value: MultilineValue) -> list[actions.Action]:
-    """Parse the key `con`. A consumer's options may continue on the next line."""
+    """Parse the key `con`.
+
+    A consumer's options may continue on the next line, and the comma after them may be missing."""
     items: list[tuple[SourceLine, list[str]]] = []  # the first line and the parts of each consumer
     is_open = False  # no comma has ended the last item
     for line in value.non_empty_lines:
@@ -330,12 +368,22 @@ def _parse_consumers(value: MultilineValue) -> list[actions.Action]:
     consumers = []
     for line, parts in items:
         with add_line_number_to_errors(line):
-            consumers.append(actions.parse(" ".join(["arrancar", *parts]), line.add_warning))
-            if len(consumers) > MAX_CONSUMERS:
-                raise LessonSyntaxError(
-                    f"un paso empieza con {MAX_CONSUMERS} consumidores como mucho"
-                )
+            for text in _split_at_consumers(" ".join(parts)):
+                consumers.append(actions.parse(f"arrancar {text}", line.add_warning))
+                if "consumer" not in consumers[-1]:  # «arrancar broker» is an action too
+                    raise unrecognized_text_error(text)
+                if len(consumers) > MAX_CONSUMERS:
+                    raise LessonSyntaxError(
+                        f"un paso empieza con {MAX_CONSUMERS} consumidores como mucho"
+                    )
     return consumers
+
+
+def _split_at_consumers(text: str) -> list[str]:
+    """Split the text before the name of each consumer but the first."""
+    words = text.split()
+    names = [index for index, word in enumerate(words) if actions.find_consumer(word)]
+    return [" ".join(words[start:end]) for start, end in pairwise([0, *names[1:], len(words)])]
 
 
 def _parse_subscribers(
@@ -349,13 +397,19 @@ def _parse_subscribers(
         return action
 
     too_many = f"un paso empieza con {MAX_SUBSCRIBERS} suscriptores como mucho"
-    return _parse_lines(value, parse_subscriber, MAX_SUBSCRIBERS, too_many)
+    parsed = _parse_lines(value, parse_subscriber, MAX_SUBSCRIBERS, too_many)
+    by_name: dict[str, actions.Action] = {}  # each has an exclusive queue with its name
+    for line, action in zip(value.non_empty_lines, parsed):
+        if by_name.setdefault(action["subscriber"], action) is not action:
+            line.add_warning(describe_ignored(line.text, "repite el nombre de otro suscriptor"))
+    return list(by_name.values())
 
 
 def _parse_tasks(value: MultilineValue, queues: conditions.QueueAliasRegistry) -> list[LessonTask]:
     """Parse the key `haz`. Lines that begin with > explain the task that follows them."""
     tasks = []
     explanation: list[str] = []
+    outbox_lines = []
     for line in value.non_empty_lines:
         with add_line_number_to_errors(line) as text:
             if text.startswith(">"):
@@ -369,8 +423,18 @@ def _parse_tasks(value: MultilineValue, queues: conditions.QueueAliasRegistry) -
             if "subscriber" in action:
                 queues.add(action["subscriber"])
             until = conditions.parse(until_text, queues, line.add_warning) if until_text else None
+            if until and until.published and action["do"] not in actions.PUBLISHING_ACTIONS:
+                line.add_warning(
+                    "sin estados como «email: ack», «eventos» cuenta los que se publican en el"
+                    " paso, y esta acción no publica"
+                )
+            if until and conditions.OUTBOX in until.counts:
+                outbox_lines.append(line)
             tasks.append(LessonTask(action, until, " ".join(filter(None, explanation))))
             explanation = []
+    if not any(task.action["do"] == "register" for task in tasks):
+        for line in outbox_lines:
+            line.add_warning("«bandeja» cuenta siempre 0 en un paso que no usa «registrar»")
     return tasks
 
 
@@ -385,6 +449,8 @@ def _split_action_and_conditions(line: SourceLine) -> tuple[str, str]:
             "lo que sigue a → no es una condición, así que se lee como parte del comando"
         )
         return line.text, ""
+    if arrow and not until:
+        line.add_warning(describe_ignored(arrow, "no va seguida de ninguna condición"))
     return order.strip(), until
 
 

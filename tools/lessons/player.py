@@ -69,6 +69,7 @@ class StepStatus(TaskStatus):
     task: int
     tasks: int
     presses: int
+    has_begun: bool  # the user has acted in this step, so its result may have been seen
     go_on: str  # the label of the button that calls handle_continue_button(), or "" to hide it
     has_rate: bool
     rate: float
@@ -112,6 +113,7 @@ class StepPlayer:
         self._code = [excerpt.read() for excerpt in code]
         self._begin_task()
         self.complete_satisfied_tasks()
+        self._first_task = self._completed_tasks  # the step before may have done the earlier ones
 
     @property
     def current_task(self) -> LessonTask | None:
@@ -122,6 +124,11 @@ class StepPlayer:
     @property
     def is_done(self) -> bool:
         return not self.current_task and not self._is_answer_hidden
+
+    @property
+    def _has_begun(self) -> bool:
+        has_acted = self._presses > 0 or self._acted_at is not None
+        return has_acted or self._completed_tasks > self._first_task
 
     @property
     def _needs_broker_down(self) -> bool:
@@ -221,6 +228,7 @@ class StepPlayer:
             "task": self._completed_tasks,
             "tasks": len(step.tasks),
             "presses": self._presses,
+            "has_begun": self._has_begun,
             "go_on": "Ver la respuesta" if self._is_answer_hidden else "",
             "has_rate": self._has_rate,
             "rate": self._rate,

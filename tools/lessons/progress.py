@@ -1,4 +1,4 @@
-"""Store which steps of each lesson are complete.
+"""Store which steps of each lesson are complete, and the step at which it was left.
 
 Steps are identified by title, not by number, because a lesson file may gain a step later.
 """
@@ -12,27 +12,56 @@ from terminal.config import KitError
 from tools.lessons.parser import Lesson
 from tools.system.files import write_private_file
 
+POSITIONS = "positions"  # the one key of the file that is not the name of a lesson
+
 
 class Progress:
     def __init__(self, state_dir: Path) -> None:
         self._file = state_dir / "lecciones.json"
-        self._titles: dict[str, set[str]] = {}
+        self._titles: dict[str, set[str]] = {}  # of the complete steps
+        self._positions: dict[str, str | None] = {}  # a title, or None after the last step
         with suppress(OSError, ValueError, TypeError, AttributeError):  # missing or damaged
-            self._titles = {
-                name: set(map(str, titles))
-                for name, titles in json.loads(self._file.read_bytes()).items()
-            }
+            stored = json.loads(self._file.read_bytes())
+            positions = stored.pop(POSITIONS, {})
+            self._titles = {name: set(map(str, titles)) for name, titles in stored.items()}
+            self._positions = dict(positions.items())
 
     def completion_by_step(self, lesson: Lesson) -> list[bool]:
         """Return whether each step of the lesson is complete."""
         return [step.title in self._titles.get(lesson.name, ()) for step in lesson.steps]
 
+    def step_to_resume(self, lesson: Lesson) -> int:
+        """Return the number of the step at which the lesson was left.
+
+        Without a position, that is the step after the last complete one. After the lesson's end,
+        it is the first step that was skipped, or else the beginning."""
+        titles = [step.title for step in lesson.steps]
+        if (position := self._positions.get(lesson.name)) in titles:
+            return titles.index(position)
+        done = self.completion_by_step(lesson)
+        if done[-1]:
+            return 0 if all(done) else done.index(False)
+        return max((number + 1 for number, is_done in enumerate(done) if is_done), default=0)
+
+    def mark_reached(self, lesson: Lesson, number: int) -> None:
+        self._save(lesson, set(), number)
+
     def mark_completed(self, lesson: Lesson, number: int) -> None:
+        step = lesson.steps[number]
+        # A step with only text is complete as soon as it is shown, and may not have been read.
+        is_behind = step.tasks or step.question or step is lesson.steps[-1]
+        self._save(lesson, {step.title}, number + 1 if is_behind else number)
+
+    def _save(self, lesson: Lesson, completed: set[str], number: int) -> None:
+        """Add the titles and set the position. The file is written only if that changes it."""
         titles = self._titles.setdefault(lesson.name, set())
-        title = lesson.steps[number].title
-        if title not in titles:
-            titles.add(title)
-            try:
-                write_private_file(self._file, json.dumps(self._titles, default=sorted))
-            except KitError as error:  # the lesson can continue without saved progress
-                console.print_error(str(error))
+        position = lesson.steps[number].title if number < len(lesson.steps) else None
+        if completed <= titles and position == self._positions.get(lesson.name):
+            return
+        titles |= completed
+        self._positions[lesson.name] = position
+        stored = {**self._titles, POSITIONS: self._positions}
+        try:
+            write_private_file(self._file, json.dumps(stored, default=sorted))
+        except KitError as error:  # the lesson can continue without saved progress
+            console.print_error(str(error))

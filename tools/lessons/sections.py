@@ -10,9 +10,16 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 from functools import cached_property
 
-from tools.lessons.spelling import LessonSyntaxError, normalize, quote, unrecognized_text_error
+from tools.lessons.spelling import (
+    LessonSyntaxError,
+    describe_ignored,
+    normalize,
+    quote,
+    unrecognized_text_error,
+)
 
 SECTION = re.compile(r"\[(.+)\]")
+COMMENT_SIGNS = ("#", ";")
 # In files that are older than these keys, an indented line that begins with one of them is text.
 NEVER_INDENTED = {"suscriptores"}
 DEFAULT_SECTION = "DEFAULT"  # as in configparser, it may be repeated, and steps inherit its keys
@@ -48,7 +55,12 @@ class MultilineValue:
         return [line for line in self.lines if line.text]
 
 
-Section = dict[str, MultilineValue]
+class Section(dict[str, MultilineValue]):
+    """The values by key."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.title_lines: list[SourceLine] = []  # only DEFAULT_SECTION may have several
 
 
 @contextmanager
@@ -73,7 +85,7 @@ def parse(
     for number, raw in enumerate(text.split("\n"), 1):
         line = SourceLine(number, raw.strip())
         indent = len(raw) - len(raw.lstrip())
-        if line.text.startswith(("#", ";")) or not (line.text or value):
+        if line.text.startswith(COMMENT_SIGNS) or not (line.text or value):
             continue
         name, equals, rest = line.text.partition("=")
         key = keys.get(normalize(name)) if equals else None
@@ -86,7 +98,11 @@ def parse(
             elif match := SECTION.match(line.text):
                 if match[1] in sections and match[1] != DEFAULT_SECTION:
                     raise LessonSyntaxError(f"el título {quote(match[1])} está repetido")
-                section = sections.setdefault(match[1], {})
+                section = sections.setdefault(match[1], Section())
+                section.title_lines.append(line)
+                after = line.text[match.end() :].strip()
+                if after and not after.startswith(COMMENT_SIGNS):
+                    line.add_warning(describe_ignored(after, "está fuera de los corchetes"))
                 value = None
             elif section is None:
                 raise LessonSyntaxError("falta antes el título de un paso, entre corchetes")
@@ -107,6 +123,8 @@ def collect_warnings(sections: Mapping[str, Section]) -> list[str]:
     """Return the warnings that the lines have got while they were read, each once."""
     values = [value for section in sections.values() for value in section.values()]
     lines = [line for value in values for line in value.lines]
+    lines += [line for section in sections.values() for line in section.title_lines]
+    lines.sort(key=lambda line: line.number)
     return list(dict.fromkeys(warning for line in lines for warning in line.warnings))
 
 

@@ -29,5 +29,10 @@ def quote(text: str) -> str:
     return f"«{text if len(text) <= MAX_QUOTED_LENGTH else text[:MAX_QUOTED_LENGTH] + '…'}»"
 
 
+def describe_ignored(text: str, reason: str) -> str:
+    """Return the warning for a part of a lesson that has no effect."""
+    return f"{quote(text)} {reason}, y no se tiene en cuenta"
+
+
 def unrecognized_text_error(text: str) -> LessonSyntaxError:
     return LessonSyntaxError(f"no se entiende {quote(text)}")

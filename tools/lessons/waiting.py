@@ -66,6 +66,9 @@ def describe_unmet_conditions(conditions: CompletionConditions, observer: Condit
             done = observer.count_matching_messages(conditions.paths)
             clause = f"cada evento {format_list(paths)} (van {done} de {conditions.events})"
         clauses.append(clause)
+    if unmet.published:
+        progress = f"van {len(observer.published)} de {unmet.published}"
+        clauses.append(f"se publiquen los eventos ({progress})")
     if unmet.restarted:
         clauses.append("el broker se reinicie")
     if unmet.stopped:

@@ -99,7 +99,8 @@ export class Buttons {
       nombre: nombre.value, format: format.value};
     const first = this._suggested;
     const isSuggested = order.nombre === suggestedName(first);
-    if (isSuggested && order.count > 1 && order.count <= MAX_NAMES) {
+    const isFromLesson = order.nombre === this._filledName;
+    if (isSuggested && !isFromLesson && order.count > 1 && order.count <= MAX_NAMES) {
       order.nombres = Array.from({length: order.count}, (_, index) => suggestedName(first + index));
     }
     const doubleClick = new Promise((resolve) => setTimeout(resolve, DOUBLE_CLICK_MS));

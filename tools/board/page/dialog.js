@@ -5,7 +5,7 @@ import {byId, make} from "./dom.js";
 import {keyCap, suspendKeys} from "./keys.js";
 
 const CANCELLED = -1;
-const DOUBLED_MS = 500; // a key or click within this time counts as an accidental repeat
+export const DOUBLED_MS = 500; // a key or click within this time counts as an accidental repeat
 const asking = {
   finish: null, // ends the open question with this choice
   lastKey: "",

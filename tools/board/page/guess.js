@@ -1,4 +1,6 @@
 // The choices of a lesson's question. What was chosen belongs to this tab, and outlives a reload.
+// Once the step has begun, its result may be in sight: a choice then stands, and one that is made so
+// late is not praised.
 
 import {make, setText} from "./dom.js";
 
@@ -7,7 +9,8 @@ export class Guess {
     this._choices = choices;
     this._verdict = verdict;
     this._drawn = "";
-    this._chosen = null; // {step, index}
+    this._chosen = null; // {step, index, isLate}
+    this._hasBegun = false;
     try {
       this._chosen = JSON.parse(sessionStorage.getItem("guess"));
     } catch {
@@ -19,7 +22,8 @@ export class Guess {
     this._remember(null);
   }
 
-  show(playing) {
+  show(playing, hasBegun) {
+    this._hasBegun = hasBegun;
     const {lesson, choices, right, done} = playing;
     const step = `${lesson} ${playing.step}`;
     if (JSON.stringify([step, choices]) !== this._drawn) {
@@ -27,8 +31,10 @@ export class Guess {
       this._choices.replaceChildren(...choices.map((choice, index) => {
         const button = make("button", "", choice);
         button.onclick = () => {
-          this._remember({step, index});
-          this._showChosen(index);
+          if (!this._hasBegun || this._chosen?.step !== step) {
+            this._remember({step, index, isLate: this._hasBegun});
+            this._showChosen(index);
+          }
         };
         return button;
       }));
@@ -37,12 +43,17 @@ export class Guess {
     this._showChosen(chosen);
     this._choices.hidden = done || !choices.length;
     this._verdict.classList.toggle("right", chosen === right);
-    setText(this._verdict, done && choices.length ? verdictOn(choices[chosen], choices[right]) : "");
+    setText(this._verdict, done && choices.length
+      ? verdictOn(choices[chosen], choices[right], this._chosen?.isLate) : "");
   }
 
   _showChosen(chosen) {
-    [...this._choices.children].forEach(
-      (button, index) => button.setAttribute("aria-pressed", String(index === chosen)));
+    [...this._choices.children].forEach((button, index) => {
+      const isRuledOut = this._hasBegun && chosen >= 0 && index !== chosen;
+      button.setAttribute("aria-pressed", String(index === chosen));
+      button.setAttribute("aria-disabled", String(isRuledOut));
+      button.title = isRuledOut ? "Para cambiar tu predicción, pulsa «Repetir»." : "";
+    });
   }
 
   _remember(chosen) {
@@ -55,8 +66,8 @@ export class Guess {
   }
 }
 
-function verdictOn(said, right) {
-  if (said === right) {
+function verdictOn(said, right, isLate) {
+  if (said === right && !isLate) {
     return `✓ Acertaste: «${right}».`;
   }
   return `${said ? `Dijiste «${said}». ` : ""}La respuesta es «${right}».`;

@@ -3,6 +3,7 @@
 
 import {commandBox} from "./command.js";
 import {fetchJson} from "./connection.js";
+import {DOUBLED_MS} from "./dialog.js";
 import {byId, make, setText} from "./dom.js";
 import {Guess} from "./guess.js";
 import {welcome} from "./welcome.js";
@@ -30,10 +31,12 @@ export class LessonPanel {
     this._firstTask = 0; // the step before may have left nothing to do for the earlier ones
     this._ahead = null; // the progress that the picture has yet to show
     this._pending = 0; // requests without an answer
+    this._doubledUntil = 0; // until then, a press of the blue button repeats the one before
     this._polls = this._lastPoll = 0;
     this._filledFor = ""; // the fields are filled in once: a person may change them
     this._slider = byId("rate").querySelector("input");
     byId("lessons-button").onclick = () => this._welcome({withList: true});
+    byId("go").onclick = () => this._pressButton();
     byId("previous").onclick = () => this._enter(Math.max(0, this._playing.step - 1));
     byId("next").onclick = () => this._enter(this._playing.step + 1);
     byId("repeat").onclick = () => this._enter(this._playing.step);
@@ -75,6 +78,7 @@ export class LessonPanel {
   // Start a lesson at this step, and show its title until the board has prepared it.
   async open(lesson, step) {
     this._isOpening = true;
+    this._guess.forget();
     setText(byId("preparing").firstElementChild, "");
     this._showPreparing(true);
     const {lessons = []} = await fetchJson("lesson?list") ?? {};
@@ -141,6 +145,7 @@ export class LessonPanel {
     document.body.classList.toggle("shows-queue-types", Boolean(this._playing?.shows_queue_types));
     if (isPlaying) {
       this._show(this._playing, status.management);
+      this._guess.show(this._playing, status.playing.has_begun); // the picture may be halfway
     }
     this._onStatus(status, this._playing);
   }
@@ -185,9 +190,8 @@ export class LessonPanel {
     byId("notes-button").hidden = !notes;
     setText(byId("notes"), notes);
     byId("rate").hidden = !playing.has_rate || done;
-    this._guess.show(playing);
     this._showCommand(button || this._ahead ? ""
-      : (playing.command ?? "").replace("{gestión}", management));
+      : (playing.command ?? "").replaceAll("{gestión}", management));
     this._showButton();
     const moment = [lesson, step, task, presses].join();
     if (moment !== this._filledFor) {
@@ -235,9 +239,17 @@ export class LessonPanel {
     const go = byId("go");
     setText(go.firstChild, label);
     go.hidden = !label;
-    go.onclick = press;
-    go.setAttribute("aria-disabled", String(!press));
+    go.setAttribute("aria-disabled", String(!press || performance.now() < this._doubledUntil));
     go.classList.toggle("primary", !byId("lesson-command").firstChild);
+  }
+
+  // Each press changes what the button means, so a doubled key or click must not press it again.
+  _pressButton() {
+    const isDoubled = performance.now() < this._doubledUntil;
+    this._doubledUntil = performance.now() + DOUBLED_MS;
+    if (!isDoubled) {
+      this._nextAction().press?.();
+    }
   }
 
   _nextAction() {

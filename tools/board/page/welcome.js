@@ -8,7 +8,8 @@ import {byId, make, setText} from "./dom.js";
 const MAX_WARNINGS = 3; // beside one lesson
 
 // run(order, name) does what a button says, and open(name, step) starts a lesson. With
-// `withList`, the list of lessons is open. `ended` is the name of the lesson that has just ended.
+// `withList`, the list of lessons is open, and the user may close it without choosing. `ended` is
+// the name of the lesson that has just ended.
 export async function welcome(run, open, {withList = false, ended = ""} = {}) {
   const {lessons} = await fetchJson("lesson?list") ?? {};
   if (!lessons) {
@@ -29,16 +30,17 @@ export async function welcome(run, open, {withList = false, ended = ""} = {}) {
   showEnding(playable[index]);
   setText(byId("begin"), index < 0 ? "Empezar la lección" : `Seguir con «${next?.title}»`);
   byId("begin").hidden = !next;
-  byId("begin").onclick = enter(next?.name, 0);
+  byId("begin").onclick = enter(next?.name, index < 0 ? 0 : next?.step);
   byId("free").onclick = choose({do: "leave"}, "Tablero libre");
+  byId("close-welcome").hidden = !withList;
+  byId("close-welcome").onclick = () => dialog.close();
   byId("prepare").onclick = choose({do: "prepare"}, "Preparando la clase");
-  byId("lessons").replaceChildren(...lessons.map(({name, title, done, problem, warnings = []}) => {
+  byId("lessons").replaceChildren(...lessons.map((lesson) => {
+    const {name, title, step, problem, warnings = []} = lesson;
     const item = make("li", "", problem);
     if (!problem) {
-      const step = (done.lastIndexOf(true) + 1) % done.length;
       const button = make("button", "", title);
-      button.append(make("strong", "", done.every(Boolean) ? "✓ hecho"
-        : step ? `paso ${step + 1} de ${done.length}` : ""));
+      button.append(make("strong", "", describeProgress(lesson)));
       button.onclick = enter(name, step);
       item.append(button, ...warningLines(warnings));
     }
@@ -46,6 +48,14 @@ export async function welcome(run, open, {withList = false, ended = ""} = {}) {
   }));
   dialog.querySelector("details").open = withList;
   dialog.showModal();
+}
+
+function describeProgress({done, step}) {
+  const position = `paso ${step + 1} de ${done.length}`;
+  if (done.every(Boolean)) {
+    return step ? `✓ ${position}` : "✓ hecho";
+  }
+  return step || done.includes(true) ? position : "";
 }
 
 function warningLines(warnings) {

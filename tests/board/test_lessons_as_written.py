@@ -1,0 +1,164 @@
+"""A teacher's lesson in Chromium: it does what its file says, and goes on where it was left."""
+
+import json
+import time
+
+import pytest
+
+from tests.support.board_process import Board
+from tests.support.browser import SCREENS, check_layout, expect, on_board
+from tests.support.lesson_reader import Reader
+from tests.support.waiting import wait_until
+from tools.board.scripts import STOP_TIMEOUT_S
+
+pytestmark = pytest.mark.any_broker
+
+QUESTIONS = "".join(f"[{n}]\npregunta = ¿Cuál es la {n}?\nidea = Secreto {n}.\n" for n in (1, 2, 3))
+PREDICTION = """[a]
+con = email, loyalty
+pregunta = ¿Quién lo recibe?
+opciones =
+    Solo email
+    * Los dos
+haz =
+    publicar -> email: ack, loyalty: ack
+    parar email -> email consumidores 0
+"""
+CONSUMERS = """log.latest.scene.programs
+    .filter(({role, gone}) => role === "consumer" && !gone).map(({queue}) => queue).sort()"""
+
+
+@pytest.fixture
+def start(kit, page, tmp_path):
+    """Return a function that starts a board whose only lesson has this text."""
+    kit = kit.using(management=kit.node.management_url)
+
+    def start(text):
+        (tmp_path / "mía.ini").write_text(f"[lección]\ntítulo = Mía\n{text}", encoding="utf-8")
+        more = f"from tools.lessons import parser; parser.FOLDER = Path({str(tmp_path)!r})"
+        return Reader(page, kit, Board(kit, folder=kit.state / "no node", more=more))
+
+    return start
+
+
+def resume(reader, label, step):
+    reader.page.get_by_role("button", name="Lecciones").click()
+    expect(reader.page.locator("#lessons strong")).to_have_text(label)
+    reader.press("Mía")
+    reader.is_at(step)
+
+
+def test_a_lesson_goes_on_at_the_skipped_step_and_where_it_was_left_the_second_time(start):
+    reader = start(QUESTIONS)
+    reader.press("Empezar la lección")
+    for name in "Ver la respuesta", "Continuar", "Siguiente", "Ver la respuesta":
+        reader.press(name)
+        reader.panel()
+    resume(reader, "paso 2 de 3", 1)
+    for name in "Ver la respuesta", "Continuar", "Ver la respuesta":
+        reader.press(name)
+    resume(reader, "✓ hecho", 0)
+    reader.press("Siguiente")
+    assert reader.board.page.do(do="leave")[0] == 200
+    reader.page.goto("about:blank")
+    assert reader.board.process.interrupt() == 0
+    reader = start(QUESTIONS)
+    reader.page.get_by_text("elegir un experimento").click()
+    reader.press("Mía ✓ paso 2 de 3")
+    reader.is_at(1)
+
+
+def test_a_stuck_consumer_whose_connection_was_cut_is_there_at_once_in_the_next_step(start):
+    reader = start(
+        "[a]\ncon = email atascado\nhaz =\n publicar -> email sin-ack 1\n"
+        " cortar email -> email: recibe vuelve\n"
+        "[b]\ncon = email atascado\nhaz = acelerar email -> email: ack\n"
+    )
+    reader.press("Empezar la lección")
+    reader.play_step()
+    pressed_at = time.monotonic()
+    reader.press("Continuar")
+    assert time.monotonic() - pressed_at < STOP_TIMEOUT_S
+    reader.is_at(1)
+    expect(reader.page.locator("#diagram")).not_to_contain_text("sin conexión")
+    reader.play_step()
+    reader.kit.wait_for_depth("email_queue", 0)
+
+
+def test_the_consumers_the_name_and_the_number_of_events_are_those_of_the_file(start):
+    reader = start("[a]\ncon = email loyalty\nhaz = publicar cuántos=3 nombre=Juan -> 3 eventos\n")
+    page = reader.page
+    reader.press("Empezar la lección")
+    assert not reader.panel()["done"]
+    wait_until(
+        lambda: on_board(page, CONSUMERS) == ["email_queue", "loyalty_queue"], "both consumers"
+    )
+    with page.expect_request("**/do") as request:
+        reader.do_task()
+    assert "nombres" not in json.loads(request.value.post_data)
+    assert reader.panel()["done"]
+    reader.kit.wait_for_depth("analytics_queue", 3)
+
+
+def test_a_consumer_in_a_terminal_stands_for_only_one_of_those_that_a_step_lists(start):
+    reader = start("[a]\ncon = email, email\nhaz = publicar -> email: ack\n")
+    reader.kit.start_consumer("email")
+    reader.board.scene(lambda scene: any(each["queue"] for each in scene["programs"]))
+    reader.press("Empezar la lección")
+    wait_until(lambda: on_board(reader.page, CONSUMERS) == ["email_queue"] * 2, "two consumers")
+
+
+def test_a_prediction_stands_once_the_step_has_begun_and_a_late_one_is_not_praised(start):
+    reader = start(PREDICTION)
+    right = reader.page.get_by_role("button", name="Los dos")
+    reader.press("Empezar la lección")
+    right.click()
+    reader.page.get_by_role("button", name="Solo email").click()
+    reader.do_task()
+    reader.page.reload()
+    reader.panel()
+    right.click(force=True)
+    reader.look("ruled-out")
+    reader.do_task()
+    assert reader.panel()["verdict"] == "Dijiste «Solo email». La respuesta es «Los dos»."
+    reader.press("Repetir")
+    reader.do_task()
+    right.click()
+    reader.do_task()
+    assert reader.panel()["verdict"] == "Dijiste «Los dos». La respuesta es «Los dos»."
+
+
+@pytest.mark.parametrize("how", ["1", "Enter", "click"])
+def test_a_doubled_press_of_continue_keeps_the_next_answer_hidden(start, how):
+    reader = start(QUESTIONS)
+    page = reader.page
+    reader.press("Empezar la lección")
+    reader.press("Ver la respuesta")
+    assert reader.panel()["button"] == "Continuar"
+    # The page's clock stands still, so the second press is a repeat on a slow machine too.
+    page.evaluate("() => { const now = performance.now(); performance.now = () => now; }")
+    for label in "Continuar", "Ver la respuesta":
+        expect(page.locator("#lesson:not([inert]) #go")).to_contain_text(label)
+        if how == "click":
+            page.locator("#go").click(force=True)
+        else:
+            page.locator("#go").press(how)
+    page.evaluate("delete performance.now")
+    panel = reader.panel()
+    assert (panel["number"], panel["button"]) == ("Paso 2 de 3", "Ver la respuesta")
+    assert "Secreto 2" not in reader.text()
+    page.keyboard.press("1")
+    expect(page.get_by_text("Secreto 2")).to_be_visible()
+
+
+def test_the_list_names_a_word_without_effect_and_is_closed_without_leaving_the_step(start):
+    reader = start(QUESTIONS + "con = email\n")
+    page = reader.page
+    reader.open("mía.ini", 1)
+    page.get_by_role("button", name="Lecciones").click()
+    expect(page.locator("#lessons")).to_contain_text("Aviso: línea 12, «con» solo sirve")
+    for screen in SCREENS:
+        check_layout(page, "list", screen)
+    page.get_by_role("button", name="Cerrar").click()
+    expect(page.get_by_role("dialog")).to_be_hidden()
+    reader.is_at(1)
