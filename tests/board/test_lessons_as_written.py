@@ -102,7 +102,8 @@ def test_the_consumers_the_name_and_the_number_of_events_are_those_of_the_file(s
 
 def test_a_consumer_in_a_terminal_stands_for_only_one_of_those_that_a_step_lists(start):
     reader = start("[a]\ncon = email, email\nhaz = publicar -> email: ack\n")
-    reader.kit.start_consumer("email")
+    notice = reader.board.scene(lambda scene: "RABBITMQ_URL=" in scene["notice"])["notice"]
+    reader.kit.using(url=notice.partition("RABBITMQ_URL=")[2]).start_consumer("email")
     reader.board.scene(lambda scene: any(each["queue"] for each in scene["programs"]))
     reader.press("Empezar la lección")
     wait_until(lambda: on_board(reader.page, CONSUMERS) == ["email_queue"] * 2, "two consumers")

@@ -367,7 +367,7 @@ class LessonController:
 
         A consumer that runs in a terminal is used instead if the step sets no options for it.
         One that has lost its connection is replaced: while it is stuck, it does not reconnect."""
-        in_terminals = [
+        in_terminals: list[dict[str, object]] = [
             {"do": "start", "consumer": queue_alias(program.queue)}
             for program in self._latest_snapshot.programs
             if not (program.ours or program.gone)

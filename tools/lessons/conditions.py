@@ -278,9 +278,9 @@ class ConditionChecker:
             self._ranges[name] = min(minimum, count), max(maximum, count)
 
     def _handle_message_step(self, step: Step) -> None:
-        if step.state == entries.PUBLISHED and len(self.published) < MAX_MESSAGES:
-            self.published.add(step.message)
         alias, previous_state = self._copies.pop(step.copy, ("", ""))
+        if _is_publication(step, previous_state) and len(self.published) < MAX_MESSAGES:
+            self.published.add(step.message)
         alias = alias or self._find_queue_alias(step)
         if step.state not in entries.LEAVING:
             self._copies[step.copy] = alias, step.state
@@ -327,6 +327,12 @@ def _extract_snapshot_counts(snapshot: Snapshot) -> Counter[str]:
         elif program.role == "publisher":
             counts["publicadores"] += 1
     return counts
+
+
+def _is_publication(step: Step, previous_state: str) -> bool:
+    """Return whether a new message appears, at an exchange or straight in a queue."""
+    has_past = previous_state or step.origin or step.comeback or step.reason
+    return step.state in (entries.PUBLISHED, entries.QUEUED) and not has_past
 
 
 def _state_change_keyword(step: Step, previous_state: str) -> str:
