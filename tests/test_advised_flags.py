@@ -33,7 +33,7 @@ PROGRAMS = {script: script for script in SCRIPTS} | {
 }
 FLAG = re.compile(r"(?<![\w-])--[a-z][a-z-]+")
 COMMAND = re.compile(rf"\b({'|'.join(SCRIPTS)}|kit\.py)((?: [\w{{}}\"@/-]+(?:\.\w+)*)*)")
-OTHER_COMMAND = re.compile(r"(docker|firewall-cmd|socketfilterfw)\b[^\n,;]*|--format=")
+OTHER_COMMAND = re.compile(r"(docker|firewall-cmd|socketfilterfw)\b[^\n,;]*|--format=|--require")
 # Not each program that imports these modules prints these flags. Each flag is for the one named.
 MEANT_FOR = {
     ("dead_letter_admin/_json_objects.py", "--export"): "dead_letter_consumer.py",
