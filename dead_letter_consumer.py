@@ -16,10 +16,10 @@ common/; si tiene su propia cola de mensajes fallidos, nómbrala con --queue.
 from dataclasses import replace
 
 from terminal import cli
-from dead_letter_admin import checks, discarding, reports, safe_reading
-from dead_letter_admin.corrections import read_and_check
-from dead_letter_admin.outcomes import Outcomes
-from dead_letter_admin.replaying import Replay
+from admin.dead_letters import checks, discarding, reports, safe_reading
+from admin.dead_letters.corrections import read_and_check
+from admin.dead_letters.outcomes import Outcomes
+from admin.dead_letters.replaying import Replay
 
 WINDOW = 1000  # At most this many copies wait for their confirm.
 

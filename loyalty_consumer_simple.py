@@ -64,7 +64,7 @@ def main(argv=None):
         # The broker keeps each event until its ack. If this process dies first,
         # it delivers the event again; once() skips what was committed.
         # basic_ack, retry and dead_letter only note what to do. The loop does
-        # it: first the commit, then the ack (common/subscribing.py).
+        # it: first the commit, then the ack (common/consuming/subscriber.py).
         for delivery in consumer.basic_consume(
                 QUEUE, prefetch_count=options.prefetch):
             try:

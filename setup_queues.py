@@ -13,10 +13,10 @@ Verás cada cola con sus mensajes listos y sus consumidores.
 """
 
 from terminal import cli
+from admin.queues import deletion, freeing, reports
 from common import connect, exchange
 from ecomarket import CONSUMERS, EXCHANGE, EXCHANGE_TYPE
-from queue_admin import deletion, freeing, reports
-from terminal.class_vhost import refuse_in_class
+from terminal.broker.class_vhost import refuse_in_class
 from terminal.ownership import undoing_on_conflict
 
 

@@ -53,11 +53,11 @@ from benchmarks.rig import (
     wait_until,
 )
 from benchmarks.signup import signup
-from common.publishing import ConfirmedChannel
+from common.publishing.channel import ConfirmedChannel
 from ecomarket import CONSUMERS
 from ecomarket.events import Event, new_id, user_created
-from ecomarket.ledger import Ledger
 from ecomarket.outbox import Outbox
+from ecomarket.state.ledger import Ledger
 from events_publisher_levels import level_3_confirmed
 from terminal.config import ROOT, KitError
 from tools.brokers import discovery

@@ -24,7 +24,7 @@ from common.connection import parameters
 from common.exchange import EXCHANGE
 from ecomarket import CONSUMERS
 from ecomarket.events import encode, user_created
-from terminal.class_vhost import ephemeral_queue
+from terminal.broker.class_vhost import ephemeral_queue
 from terminal.config import CLASS_VHOST, KitError
 from tools.brokers import node
 from tools.brokers.node import Node, new_node

@@ -42,7 +42,7 @@ from benchmarks.rig import (
     wait_until,
 )
 from ecomarket import CONSUMERS
-from ecomarket._sqlite_uri import sqlite_uri
+from ecomarket.state.sqlite_uri import sqlite_uri
 from terminal.urls import BrokerUrl
 from tools.brokers.node import Node
 from tools.brokers.probes import answers_amqp

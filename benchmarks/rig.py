@@ -21,10 +21,10 @@ from benchmarks import report
 from benchmarks.others import Peer
 from common.connection import connect
 from common.exchange import declare
-from common.publishing import WINDOW, ConfirmedChannel
+from common.publishing.channel import WINDOW, ConfirmedChannel
 from ecomarket import CONSUMERS
 from ecomarket.events import encode, properties, user_created
-from terminal._sources import OVERRIDDEN_ON_PURPOSE
+from terminal.config.sources import OVERRIDDEN_ON_PURPOSE
 from tools.brokers.node import Node
 from tools.system import wait
 from tools.system._supervisor import Supervised, kill_all, kill_new_processes_on_exit

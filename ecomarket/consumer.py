@@ -1,7 +1,7 @@
 """The Consumer of the three scripts.
 
-It is a Subscriber (common/subscribing.py) with the flags of a command line, a ledger in SQLite, and
-a line on the terminal for each event.
+It is a Subscriber (common/consuming/subscriber.py) with the flags of a command line, a ledger in
+SQLite, and a line on the terminal for each event.
 """
 
 import time
@@ -11,32 +11,30 @@ from contextlib import ExitStack
 from typing import Any
 from urllib.parse import urlsplit
 
-from terminal import _mistakes, class_vhost, console
-from common import OutboxSender, crash_loop, exchange, retry
-from common._locations import format_frame_location
-from common._sqlite_errors import reproduce_file_error
+from terminal import console
+from common import OutboxSender, exchange, retry
+from common.consuming import crash_loop
+from common.consuming.delivery import Delivery, State
+from common.consuming.subscriber import Subscriber
 from common.dead_letters import DeadLetter
-from common.delivery import Delivery, State
 from common.errors import FatalError, PermanentError, Stopped
-from common.subscribing import Subscriber
-from ecomarket import (
-    _copied_scripts,
-    _follow_ups,
-    _mail_origin,
-    _pace,
-    _tables,
-    maildir,
-    simulation,
-)
+from common.ledger.sqlite_errors import reproduce_file_error
+from common.plumbing.locations import format_frame_location
+from ecomarket import _mail_origin, simulation
+from ecomarket.consuming import copied_scripts, follow_ups, pace
 from ecomarket.database import problem
 from ecomarket.events import USER_CREATED, InvalidUser, completed, decode, id_of, prepare_copy
 from ecomarket.formats.fields import plain_type, shown
-from ecomarket.ledger import Ledger
+from ecomarket.state import maildir
+from ecomarket.state.ledger import Ledger
+from ecomarket.state.tables import warn_of_column_mismatch
+from terminal.broker import class_vhost
 from terminal.cli import state_dir
 from terminal.config import Settings
-from terminal.listening import listen
+from terminal.console.stopping import stop_on_signals
 from terminal.ownership import undoing_on_conflict
-from terminal.stopping import stop_on_signals
+from terminal.sentences import mistakes
+from terminal.sentences.listening import listen
 from terminal.urls import LOCAL_HOSTS, endpoints
 
 SUMMARY_S = 1  # the summary is printed at most this often
@@ -115,16 +113,16 @@ class Consumer(Subscriber):
         self._has_connected = False
         self._has_explained_turns = False
         self._outcomes = Counter[str]()
-        self._tracebacks = _mistakes.TracebackPrinter()
+        self._tracebacks = mistakes.TracebackPrinter()
         self._summary = summary
         self._done_at_last_summary = 0
         self._summary_at = 0.0  # the time.monotonic() of the next summary
 
     def _open_ledger(self, name: str, tables: str) -> Ledger:
         options = self.options
-        _tables.warn_of_column_mismatch(options.settings.state_dir / f"{name}.db", tables)
+        warn_of_column_mismatch(options.settings.state_dir / f"{name}.db", tables)
         if not options.report:
-            tables = _copied_scripts.TABLE + announcement(options.settings) + tables
+            tables = copied_scripts.TABLE + announcement(options.settings) + tables
         folder = state_dir(options, name)
         ledger = Ledger(folder, name, tables, lambda: self.stop_wanted, for_report=options.report)
         if name == "email":
@@ -135,13 +133,11 @@ class Consumer(Subscriber):
 
     def basic_consume(self, queue: str, prefetch_count: int = 200) -> Iterator[Delivery]:
         if queue != self._queue and not self.options.report:
-            self.ledger.scope = _copied_scripts.admit(
-                self.ledger, self.name, queue, self._ephemeral
-            )
+            self.ledger.scope = copied_scripts.admit(self.ledger, self.name, queue, self._ephemeral)
             if not self.ledger.scope:
-                _copied_scripts.warn_of_queue_mismatch(self.name, queue)
+                copied_scripts.warn_of_queue_mismatch(self.name, queue)
         if self._outbox and not self._has_begun:
-            sending = _follow_ups.run_outbox_sender(self.settings, self.ledger.path, self._outbox)
+            sending = follow_ups.run_outbox_sender(self.settings, self.ledger.path, self._outbox)
             self._sender = self._sending.enter_context(sending)
         origin = f"{self.name}/{self.ledger.scope}"  # A copy that has kept its name has a scope.
         _mail_origin.CONSUMER.set("" if origin == "email/" else origin)
@@ -168,9 +164,9 @@ class Consumer(Subscriber):
     # ------------------------------------------------------------ an event
 
     def once(self, delivery: Delivery, handler: Callable, before: Callable | None = None) -> Any:
-        if _pace.pause_s:
+        if pace.pause_s:
             self.finish()  # The events that are done get their acks before the pause.
-            _pace.pause_before_event(self._is_stop_wanted)
+            pace.pause_before_event(self._is_stop_wanted)
         try:
             return super().once(delivery, handler, before)
         except crash_loop.CrashLoop as error:
@@ -217,7 +213,7 @@ class Consumer(Subscriber):
 
     def _on_other_queue_dead_letter(self, delivery: Delivery, found: DeadLetter) -> None:
         """Send it back to the dead letter queue. An ack alone would take it from its consumer."""
-        is_of_copy = found.source_queue in _copied_scripts.read_script_queues(self.ledger)
+        is_of_copy = found.source_queue in copied_scripts.read_script_queues(self.ledger)
         if found.consumer == self.name and not is_of_copy:
             return  # It is this consumer's own, from before its queue was renamed.
         prepare_copy(found.body, found.properties)
@@ -242,7 +238,7 @@ class Consumer(Subscriber):
 
     def _error_location(self, error: Exception) -> str:
         return (
-            format_frame_location(_mistakes.deepest_user_frame(error))
+            format_frame_location(mistakes.deepest_user_frame(error))
             if _is_unexpected_error(error)
             else ""
         )

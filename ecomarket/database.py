@@ -12,11 +12,12 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from terminal import console
-from common._sqlite_errors import is_lock_error, reproduce_file_error
 from common.errors import PermanentError, Stopped
-from common.sqlite_ledger import LOCK_POLL_S, SharedFile
-from ecomarket import _row_counts, _tables
-from ecomarket._wal import WalDatabaseFile
+from common.ledger.sqlite import LOCK_POLL_S, SharedFile
+from common.ledger.sqlite_errors import is_lock_error, reproduce_file_error
+from ecomarket import _row_counts
+from ecomarket.state.tables import describe_column_differences, expected_and_actual_columns
+from ecomarket.state.wal import WalDatabaseFile
 from terminal.config import KitError
 
 NO_DATA_LOST = "Lo que ya estaba en el broker o en STATE_DIR no se pierde."
@@ -215,8 +216,8 @@ def _require_matching_tables(path: Path, tables: str) -> None:
 
     Another program has made such a file, and the kit must not delete its rows.
     """
-    expected, actual = _tables.expected_and_actual_columns(path, tables)
-    clauses = _tables.describe_column_differences(expected, actual)
+    expected, actual = expected_and_actual_columns(path, tables)
+    clauses = describe_column_differences(expected, actual)
     if clauses or (actual and not expected.keys() & actual.keys()):
         detail = f" En ese archivo, {'; '.join(clauses)}." if clauses else ""
         raise StateError(

@@ -14,8 +14,8 @@ from common.retry import cut, journey_of, kept_headers
 from common.settings import Settings
 from ecomarket import CONSUMERS
 from ecomarket.events import Event, MalformedEvent, decode, id_of, prepare_copy
+from terminal.config.url_parts import NAME_BYTES
 from terminal.ownership import Declaration, Probe
-from terminal.url_parts import NAME_BYTES
 
 REASONS = {
     "delivery_limit": "el broker lo entregó demasiadas veces sin ack",

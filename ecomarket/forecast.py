@@ -8,8 +8,8 @@ from typing import Any
 
 from terminal import console
 from ecomarket import CONSUMERS, routing_key
-from ecomarket._scripts import CONSUMER_SCRIPTS
-from ecomarket._topics import topic_matches
+from ecomarket.consuming.scripts import CONSUMER_SCRIPTS
+from ecomarket.consuming.topics import topic_matches
 from ecomarket.events import USER_CREATED, Event
 
 # How each type of exchange compares the key of a binding with a routing key

@@ -14,7 +14,7 @@ from typing import Any
 
 import pika
 
-from common._message import Message, OutboxEntry
+from common.publishing.message import Message, OutboxEntry
 from ecomarket import EXCHANGE, routing_key
 from ecomarket.database import StateFile, state_errors
 from ecomarket.events import Event, id_of, properties, stored

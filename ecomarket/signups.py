@@ -2,11 +2,12 @@
 
 from contextlib import suppress
 
-from terminal import console, problems
+from terminal import console
 from common.errors import BrokerUnavailable
 from ecomarket.events import Event
 from ecomarket.formats.times import now
 from terminal.config import EXCHANGE_TYPE
+from terminal.sentences import problems
 
 
 def print_start(url: str, counts: dict[str, int]) -> None:

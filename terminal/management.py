@@ -13,9 +13,9 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import quote
 
-from terminal import _safe_deletion
+from terminal.broker import safe_deletion
 from terminal.config import Settings
-from terminal.url_parts import MANAGEMENT_PORT
+from terminal.config.url_parts import MANAGEMENT_PORT
 from terminal.urls import BrokerUrl, url_host
 
 TIMEOUT_S = 3
@@ -88,7 +88,7 @@ class ManagementClient:
 
     def delete_vhost(self, name: str) -> None:
         """Delete a virtual host and everything in it."""
-        _safe_deletion.delete_vhost(self.request, self.user, name)
+        safe_deletion.delete_vhost(self.request, self.user, name)
 
 
 def default_address(url: str) -> str:

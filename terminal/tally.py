@@ -11,11 +11,11 @@ from terminal import console
 from common import ACK, NACK, RETURN, TIMEOUT
 from common.errors import BrokerRefuses, BrokerUnavailable, MessageRefused
 from terminal._numbers import format_number
-from terminal.class_vhost import in_class
+from terminal.broker.class_vhost import in_class
 from terminal.cli import EXIT_BAD_DATA, EXIT_NO_BROKER, EXIT_OK, EXIT_PARTLY, SETTINGS, paced
 from terminal.config import CLASS_VHOST, EXCHANGE, EXCHANGE_TYPE, TOPOLOGY_FILE
-from terminal.listening import advice_on_last_problem
-from terminal.problems import NO_BROKER_ADVICE, sentence
+from terminal.sentences.listening import advice_on_last_problem
+from terminal.sentences.problems import NO_BROKER_ADVICE, sentence
 from terminal.urls import BrokerUrl
 
 LINES_AT_MOST = 20  # With more events, one progress line replaces their lines.

@@ -24,9 +24,9 @@ import pytest
 
 pytest.register_assert_rewrite("tests.support")  # before the imports, for readable failures
 
-from terminal._sources import OVERRIDDEN_ON_PURPOSE
+from terminal.broker.greeting import require_quorum_queues
 from terminal.config import ConfigError
-from terminal.greeting import require_quorum_queues
+from terminal.config.sources import OVERRIDDEN_ON_PURPOSE
 from terminal.urls import BrokerUrl
 from terminal.windows import as_typed_here
 from tests.support import repetitions, scheduling, selection, stages

@@ -15,7 +15,7 @@ from terminal import cli
 from tests.support.paths import ROOT
 from tools.commands.arguments import COMMANDS, build_parser
 
-PACKAGES = "ecomarket", "terminal", "queue_admin", "dead_letter_admin", "tools"
+PACKAGES = "ecomarket", "terminal", "admin", "tools"
 SCRIPTS = [
     "analytics_consumer.py",
     "dead_letter_consumer.py",
@@ -36,22 +36,22 @@ COMMAND = re.compile(rf"\b({'|'.join(SCRIPTS)}|kit\.py)((?: [\w{{}}\"@/-]+(?:\.\
 OTHER_COMMAND = re.compile(r"(docker|firewall-cmd|socketfilterfw)\b[^\n,;]*|--format=|--require")
 # Not each program that imports these modules prints these flags. Each flag is for the one named.
 MEANT_FOR = {
-    ("dead_letter_admin/_json_objects.py", "--export"): "dead_letter_consumer.py",
+    ("admin/dead_letters/_json_objects.py", "--export"): "dead_letter_consumer.py",
     ("terminal/tally.py", "--rebuild"): "events_publisher_levels.py",
-    ("dead_letter_admin/export.py", "--export"): "dead_letter_consumer.py",
-    ("dead_letter_admin/filters.py", "--summary"): "dead_letter_consumer.py",
+    ("admin/dead_letters/export.py", "--export"): "dead_letter_consumer.py",
+    ("admin/dead_letters/filters.py", "--summary"): "dead_letter_consumer.py",
     ("ecomarket/dead_letters.py", "--queue"): "dead_letter_consumer.py",
     ("ecomarket/dead_letters.py", "--queue-type"): "dead_letter_consumer.py",
     ("ecomarket/events.py", "--nombre"): "events_publisher_levels.py",
     ("ecomarket/forecast.py", "--ephemeral"): "loyalty_consumer_simple.py",
-    ("queue_admin/deletion.py", "--force"): "setup_queues.py",
-    ("queue_admin/deletion.py", "--reset"): "setup_queues.py",
+    ("admin/queues/deletion.py", "--force"): "setup_queues.py",
+    ("admin/queues/deletion.py", "--reset"): "setup_queues.py",
     ("terminal/cli.py", "--report"): "loyalty_consumer_simple.py",
     ("terminal/cli.py", "--smtp-url"): "email_consumer_simple.py",
     ("terminal/cli.py", "--state-dir"): "loyalty_consumer_simple.py",
-    ("terminal/listening.py", "--prefetch"): "loyalty_consumer_simple.py",
+    ("terminal/sentences/listening.py", "--prefetch"): "loyalty_consumer_simple.py",
     ("terminal/tally.py", "--resume"): "events_publisher_levels.py",
-    ("terminal/url_parts.py", "--vhost"): "loyalty_consumer_simple.py",
+    ("terminal/config/url_parts.py", "--vhost"): "loyalty_consumer_simple.py",
     ("tools/classroom/sheet.py", "--vhost"): "loyalty_consumer_simple.py",
     ("tools/commands/grade.py", "--program"): "kit.py build",
     ("tools/environment.py", "--yes"): "kit.py demo",

@@ -16,8 +16,9 @@ from typing import NamedTuple
 
 import pytest
 
-from terminal import _dotenv, cli, console
+from terminal import cli, console
 from common import exchange
+from terminal.config import _dotenv
 from tests.support.kit import Kit, succeeded
 from tests.support.paths import PACKAGES, ROOT
 from tools import environment

@@ -26,7 +26,7 @@ MARGIN = 14
 TITLE_HEIGHT = 30
 WAIT_S = 60
 ANSI_COLOUR = re.compile(r"\x1b\[([\d;]*)m")
-# The console's colours (terminal/console.py), lighter on the dark background of the picture.
+# The console's colours (terminal/console/), lighter on the dark background of the picture.
 SVG_FILL_BY_ANSI_CODE = {"1;38;5;28": "#5fd787", "1;38;5;130": "#ffaf5f", "1;38;5;196": "#ff8787"}
 
 

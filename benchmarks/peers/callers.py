@@ -13,7 +13,7 @@ from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[2]))
 
-from common.publishing import ConfirmedChannel
+from common.publishing.channel import ConfirmedChannel
 from common.settings import Settings
 
 CALLERS = 32

@@ -23,9 +23,9 @@ import email_consumer_simple as email
 import loyalty_consumer_simple as loyalty
 from terminal import config
 from common.exchange import work_arguments
-from ecomarket import ledger
 from ecomarket.database import open_database
 from ecomarket.events import decode, encode, user_created
+from ecomarket.state import ledger
 
 # The same values as in the kit
 PREFETCH = 200

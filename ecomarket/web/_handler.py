@@ -9,12 +9,13 @@ from http import HTTPStatus
 from http.server import BaseHTTPRequestHandler
 from typing import Any
 
-from terminal import _mistakes, console
+from terminal import console
 from ecomarket.events import InvalidUser
 from ecomarket.formats.fields import shown
 from ecomarket.web import _origins, _reading
 from ecomarket.web._messages import Refusal, Request, Response
 from terminal.config import KitError
+from terminal.sentences import mistakes
 
 SILENCE_S = 10  # a client that sends nothing for so long is disconnected
 _SERVER_ERROR = "El servicio no pudo atender la petición: mira la causa en su terminal."
@@ -26,7 +27,7 @@ _TOO_LONG = {
 }
 # A route, and its path's variables.
 _RouteMatch = tuple[Callable[[Request], Response], dict[str, str]]
-_tracebacks = _mistakes.TracebackPrinter()
+_tracebacks = mistakes.TracebackPrinter()
 
 
 class Handler(BaseHTTPRequestHandler):

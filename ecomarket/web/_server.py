@@ -13,7 +13,7 @@ from contextlib import ExitStack, contextmanager, suppress
 from typing import Any
 
 from terminal import console
-from common._process import stop_on_signals
+from common.plumbing.process import stop_on_signals
 from ecomarket.web._handler import Handler, print_request_error
 from ecomarket.web._messages import Routes
 from terminal.config import ConfigError

@@ -10,7 +10,7 @@ import pika
 import pytest
 
 from terminal.config import KitError
-from terminal.url_parts import MANAGEMENT_PORT
+from terminal.config.url_parts import MANAGEMENT_PORT
 from terminal.urls import BrokerUrl
 from tests.support.docker import new_project_name, require_docker
 from tests.support.kit import Kit, own_vhost

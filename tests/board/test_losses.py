@@ -10,8 +10,8 @@ from functools import partial
 
 import pytest
 
+from admin.queues import freeing
 from common.exchange import DEAD_LETTER_QUEUE, EXCHANGE
-from queue_admin import freeing
 from terminal.config import KitError
 from tests.support.board_process import Board
 from tests.support.dead_letters import dead_letter

@@ -9,7 +9,7 @@ import pytest
 
 from common import exchange
 from common.connection import LOST, open_connection
-from terminal._safe_deletion import delete_queues, delete_vhost
+from terminal.broker.safe_deletion import delete_queues, delete_vhost
 from terminal.urls import BrokerUrl
 from tests.support.kit import Kit, own_vhost
 from tests.support.nodes import relayed

@@ -13,7 +13,7 @@ from contextlib import contextmanager, suppress
 import pytest
 from pika import frame, spec
 
-from terminal.greeting import Greeting, read_greeting
+from terminal.broker.greeting import Greeting, read_greeting
 from tests.support.certificates import certificates
 from tests.support.kit import Kit
 from tests.support.paths import ROOT, copy_packages

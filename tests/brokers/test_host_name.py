@@ -6,7 +6,7 @@ from contextlib import closing
 
 import pytest
 
-from terminal.greeting import read_greeting
+from terminal.broker.greeting import read_greeting
 from tools.board.log import Log
 from tools.board.server import Server
 from tools.classroom import network

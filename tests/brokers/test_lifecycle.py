@@ -8,7 +8,7 @@ import sys
 
 import pytest
 
-from terminal import _dotenv
+from terminal.config import _dotenv
 from tests.support.docker import WITHOUT_COMPOSE, fake_docker
 from tests.support.kit import Kit
 from tests.support.nodes import port_for_broker_up

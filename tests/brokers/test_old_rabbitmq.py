@@ -5,7 +5,7 @@ Put `.ci/rabbitmq-conda 3.9` first on PATH to run this file."""
 import pytest
 
 from terminal import cli
-from terminal.greeting import read_greeting
+from terminal.broker.greeting import read_greeting
 from tests.support.board_process import Board
 from tests.support.kit import own_vhost
 from tests.support.smoke import definitions, smoke

@@ -4,7 +4,7 @@ import time
 
 import pytest
 
-from common.publishing import ConfirmedChannel
+from common.publishing.channel import ConfirmedChannel
 from terminal.urls import BrokerUrl
 from tests.support.kit import own_vhost
 from tests.support.waiting import wait_until

@@ -14,8 +14,8 @@ import pytest
 from pika.exceptions import AMQPChannelError, AMQPError
 
 from terminal import config
-from terminal._safe_deletion import POLICY, POLICY_NAME
-from terminal.class_vhost import is_given_by_a_class
+from terminal.broker.class_vhost import is_given_by_a_class
+from terminal.broker.safe_deletion import POLICY, POLICY_NAME
 from terminal.management import ALL_PERMISSIONS
 from terminal.urls import BrokerUrl
 from tests.support.kit import succeeded

@@ -14,8 +14,9 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 import kit as kit_script
-from terminal import config, problems
-from terminal.url_parts import MANAGEMENT_PORT
+from terminal import config
+from terminal.config.url_parts import MANAGEMENT_PORT
+from terminal.sentences import problems
 from tests.support.kit import Kit
 from tests.support.other_host import OtherHost
 from tests.support.paths import ROOT, WINDOWS, copy_packages

@@ -5,9 +5,9 @@ import shutil
 import pytest
 
 from common import DeadLetters, connect
+from common.consuming.subscriber import Subscriber
 from common.errors import ConfigError, FatalError
 from common.settings import Settings
-from common.subscribing import Subscriber
 from tests.support.orders import billed, publish_orders
 from tests.support.paths import ROOT
 from tools.templates.service import ledger as module

@@ -12,10 +12,10 @@ from urllib.parse import urlsplit
 import pika
 import pytest
 
-from common._message import ACK, NACK, RETURN, TIMEOUT, Message
 from common.connection import connect
 from common.errors import BrokerRefuses, BrokerUnavailable, MessageRefused, NotConfirmed
-from common.publishing import ConfirmedChannel
+from common.publishing.channel import ConfirmedChannel
+from common.publishing.message import ACK, NACK, RETURN, TIMEOUT, Message
 from common.settings import Settings
 from tests.support.fault_proxy import Proxy
 from tests.support.orders import ids_in, start, through
@@ -62,7 +62,7 @@ def test_the_end_of_the_block_sends_and_confirms_what_is_left(kit, settings, err
 
 @pytest.mark.any_broker
 def test_close_connects_and_sends_a_batch_that_nothing_else_has_sent(kit, settings, monkeypatch):
-    monkeypatch.setattr("common.publishing.BATCH_S", float("inf"))
+    monkeypatch.setattr("common.publishing.channel.BATCH_S", float("inf"))
     with ConfirmedChannel(settings) as channel:
         send(channel, IDS)
     assert (ids_in(kit, QUEUE), channel.left) == (IDS, {ACK: 100})
@@ -253,7 +253,9 @@ def test_a_refusal_that_arrives_during_a_declaration_multiplies_no_message(
     kit, settings, monkeypatch
 ):
     """A return makes the channel declare again. The proxy holds the other messages until then."""
-    monkeypatch.setattr("common.publishing.BATCH_S", float("inf"))  # The three are one batch.
+    monkeypatch.setattr(
+        "common.publishing.channel.BATCH_S", float("inf")
+    )  # The three are one batch.
 
     def declare(pika_channel):
         if proxy.published:

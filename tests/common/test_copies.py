@@ -40,7 +40,7 @@ def test_a_traceback_is_logged_again_only_if_the_event_fails_in_another_way(kit,
 
     settings = Settings((kit.url,), retry_delays=(0.01,) * 3)
     publish(kit, settings)
-    logger = logging.getLogger("common.subscribing")
+    logger = logging.getLogger("common.consuming.subscriber")
     logger.addHandler(caplog.handler)
     try:
         Subscriber("billing", settings, limit=4).run(QUEUE, fail)

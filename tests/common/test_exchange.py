@@ -3,9 +3,10 @@
 import pytest
 from pika.exceptions import ChannelClosedByBroker
 
-from terminal import config, problems
+from terminal import config
 from common import exchange
 from common.connection import refusal
+from terminal.sentences import problems
 from tests.support.kit import ADDED, added_queues
 
 

@@ -8,7 +8,7 @@ from itertools import count
 import pika
 
 from common import ACK, ConfirmedChannel
-from common._waiting import InterruptibleEvent, in_background
+from common.plumbing.waiting import InterruptibleEvent, in_background
 from tests.support.waiting import WAIT_S
 
 

@@ -9,9 +9,9 @@ from dataclasses import replace
 
 import pytest
 
+from common.consuming.subscriber import Subscriber
 from common.errors import FatalError, PermanentError
 from common.settings import Settings
-from common.subscribing import Subscriber
 from tests.support.fault_proxy import Proxy
 from tests.support.orders import MemoryLedger, ids_in, publish_orders
 from tests.support.waiting import wait_until
@@ -149,7 +149,9 @@ def check_program(kit, settings, proxy, seed):
 @pytest.mark.parametrize("first_seed", range(FIRST_SEED, FIRST_SEED + PROGRAMS, 10))
 @pytest.mark.guarantee
 def test_after_any_calls_each_event_is_done_once_or_waits_or_is_dead(kit, first_seed, monkeypatch):
-    monkeypatch.setattr("common.subscribing.STOP_TIMEOUT_S", 20)  # a busy machine is no crash
+    monkeypatch.setattr(
+        "common.consuming.subscriber.STOP_TIMEOUT_S", 20
+    )  # a busy machine is no crash
     settings = Settings((kit.url,), retry_delays=(600,), queues=(QUEUE,))
     with closing(Proxy(kit.node.port)) as proxy:
         for seed in range(first_seed, first_seed + 10):

@@ -5,11 +5,8 @@ from collections import Counter
 
 import pytest
 
-from common import (
-    OutboxSender,
-    Settings,
-    _outbox_holds,
-)
+from common import OutboxSender, Settings
+from common.outbox import holds
 from tests.support.outbox_table import IDS, QUEUE, Table, arrived, declare
 from tests.support.waiting import wait_until
 
@@ -24,8 +21,8 @@ def pauses(monkeypatch):
     """Return a function that sets the pauses of all holds."""
 
     def set_pauses(first_s, longest_s=600):
-        for cause in _outbox_holds.Cause:
-            monkeypatch.setitem(_outbox_holds.PAUSES_S, cause, (first_s, longest_s))
+        for cause in holds.Cause:
+            monkeypatch.setitem(holds.PAUSES_S, cause, (first_s, longest_s))
 
     return set_pauses
 

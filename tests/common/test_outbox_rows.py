@@ -7,12 +7,9 @@ from contextlib import closing
 
 import pytest
 
-from common import (
-    OutboxSender,
-    Settings,
-    _outbox_ids,
-    _outbox_rows,
-)
+from common import OutboxSender, Settings
+from common.outbox import ids as _outbox_ids
+from common.outbox import rows as _outbox_rows
 from tests.support.outbox_table import QUEUE, Table, arrived, queue_only
 from tests.support.waiting import wait_until
 

@@ -11,7 +11,9 @@ from unittest.mock import Mock
 
 import pytest
 
-from common import BrokerRefuses, FatalError, OutboxSender, Settings, _message, _outbox
+from common import BrokerRefuses, FatalError, OutboxSender, Settings
+from common.outbox import sender
+from common.publishing import message
 from tests.support.fault_proxy import Proxy
 from tests.support.orders import through
 from tests.support.outbox_table import IDS, QUEUE, Table, arrived, declare
@@ -67,17 +69,17 @@ def test_rows_wait_for_a_broker_that_is_away(kit, settings, records):
 def test_no_message_piles_up_while_the_broker_is_away(monkeypatch):
     def read(count):
         gc.collect()
-        kept.append(sum(type(value) is _message.Message for value in gc.get_objects()))
+        kept.append(sum(type(value) is message.Message for value in gc.get_objects()))
         return [(one, "{}") for one in IDS[:count]]
 
-    monkeypatch.setattr(_outbox, "CONFIRM_TIMEOUT_S", 0.01)
+    monkeypatch.setattr(sender, "CONFIRM_TIMEOUT_S", 0.01)
     kept = []
     with socket.socket() as not_listening:
         not_listening.bind(("127.0.0.1", 0))
         url = f"amqp://127.0.0.1:{not_listening.getsockname()[1]}"
         with OutboxSender(Settings((url,)), read, lambda _: None):
             wait_until(lambda: len(kept) >= 5, "five rounds")
-    assert kept[4] - kept[0] <= _outbox.BATCH
+    assert kept[4] - kept[0] <= sender.BATCH
 
 
 @pytest.mark.any_broker

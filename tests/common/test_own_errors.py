@@ -17,16 +17,16 @@ from common import (
     Settings,
     SQLiteLedger,
     Subscriber,
-    _traffic,
     connect,
-    sqlite_ledger,
 )
-from common._locations import is_application_error
-from common._pika_patches import socket_of
-from common._sqlite_errors import reproduce_file_error
 from common.connection import refusal
 from common.errors import is_debugger_quit
 from common.exchange import declare
+from common.ledger import sqlite
+from common.ledger.sqlite_errors import reproduce_file_error
+from common.plumbing import traffic
+from common.plumbing.locations import is_application_error
+from common.plumbing.pika_patches import socket_of
 from tests.support.paths import ROOT
 
 QUEUE = "billing_queue"
@@ -195,8 +195,8 @@ def test_the_backlog_is_limited_by_a_python_that_lacks_the_options_name(kit, mon
     monkeypatch.delattr(socket, "TCP_NOTSENT_LOWAT", raising=False)
     with connect(Settings((kit.url,))) as connection:
         assert socket_of(connection).getsockopt(socket.IPPROTO_TCP, 25) == 64 * 1024
-        monkeypatch.setattr(_traffic, "sys", type("Sys", (), {"platform": "darwin"}))
-        _traffic.keep_backlog_visible(connection)
+        monkeypatch.setattr(traffic, "sys", type("Sys", (), {"platform": "darwin"}))
+        traffic.keep_backlog_visible(connection)
         size = socket_of(connection).getsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF)
         assert size == 2 * 128 * 1024  # Linux doubles it.
 
@@ -257,7 +257,7 @@ def test_a_long_wait_for_another_process_is_logged_and_the_event_is_done(
             other.rollback()
         return False
 
-    monkeypatch.setattr(sqlite_ledger, "WARN_AFTER_POLLS", 2)
+    monkeypatch.setattr(sqlite, "WARN_AFTER_POLLS", 2)
     ledger.stop_wanted = release_after_the_warning
     with closing(sqlite3.connect(ledger.path)) as other:
         other.execute("BEGIN IMMEDIATE")

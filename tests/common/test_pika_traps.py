@@ -12,7 +12,7 @@ import pytest
 
 from common import ACK
 from common.exchange import DEAD_LETTER_QUEUE, EXCHANGE
-from common.publishing import ConfirmedChannel
+from common.publishing.channel import ConfirmedChannel
 from ecomarket import CONSUMERS, events
 from tests.support.fault_proxy import Proxy
 from tests.support.paths import ROOT
@@ -228,7 +228,7 @@ def test_an_error_while_a_message_is_read_is_raised_and_the_message_returns(kit,
     """In a callback of pika's it would only be logged, and the message stay unacked."""
     kit.declare()
     kit.publish_event(queue=QUEUE)
-    monkeypatch.setattr("common._receiver.Delivery", lambda *_, **__: 1 / 0)
+    monkeypatch.setattr("common.consuming.receiver.Delivery", lambda *_, **__: 1 / 0)
     with pytest.raises(ZeroDivisionError):
         kit.call(LOYALTY)
     kit.wait_for_depth(QUEUE, 1)

@@ -16,12 +16,14 @@ import pytest
 from pika.exceptions import StreamLostError
 
 from terminal import config
-from common import ACK, NACK, RETURN, TIMEOUT, _confirms, connection, publishing
-from common._message import Message
+from common import ACK, NACK, RETURN, TIMEOUT, connection
 from common.errors import NotConfirmed
-from common.publishing import ConfirmedChannel
+from common.publishing import channel as publishing
+from common.publishing import confirms
+from common.publishing.channel import ConfirmedChannel
+from common.publishing.message import Message
 from ecomarket.outbox import Outbox
-from terminal.listening import listen
+from terminal.sentences.listening import listen
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.windows(reason="Windows has coarser timers, and Ctrl-C ends fewer waits")
@@ -124,7 +126,7 @@ class FakeConnection:
 def broker(monkeypatch):
     monkeypatch.setattr(connection, "FIRST_BACKOFF_S", 0.02)
     monkeypatch.setattr(publishing, "BATCH", 1)  # each message goes out at once
-    monkeypatch.setattr(_confirms, "AGAIN_S", 0.05)
+    monkeypatch.setattr(confirms, "AGAIN_S", 0.05)
     monkeypatch.setattr(publishing, "_repeat", lambda _: None)  # no thread beside the test's
     own = Broker()
     listen()
@@ -298,7 +300,7 @@ def test_a_returned_message_is_sent_again_to_a_queue_that_is_declared_again(
 
 def test_a_channel_that_nacks_a_message_for_long_is_replaced(broker, channel, capsys, monkeypatch):
     """However quickly it does."""
-    monkeypatch.setattr(_confirms, "CONFIRM_TIMEOUT_S", 4 * _confirms.AGAIN_S)
+    monkeypatch.setattr(confirms, "CONFIRM_TIMEOUT_S", 4 * confirms.AGAIN_S)
     broker.on_publish = lambda: broker.answer_last(Nack if len(broker.connections) == 1 else Ack)
     publish(channel, 1)
     outcomes = []
@@ -315,7 +317,7 @@ def test_a_channel_that_nacks_a_message_for_long_is_replaced(broker, channel, ca
 def test_a_message_refused_for_long_costs_a_new_connection_no_time_of_its_own(broker, channel):
     publish(channel, 1)
     message = nacked(broker, channel, 1)
-    channel.answered_at -= _confirms.CONFIRM_TIMEOUT_S + 1
+    channel.answered_at -= confirms.CONFIRM_TIMEOUT_S + 1
     broker.lose()
     channel.publish_again(message)
     broker.on_publish = lambda: broker.answer_last(Nack)
@@ -390,7 +392,7 @@ def test_a_queue_that_the_broker_does_not_declare_holds_up_nobody_who_gives_up(b
 
 
 def test_a_broker_that_stays_silent_gets_a_new_connection(broker, channel, capsys, monkeypatch):
-    monkeypatch.setattr(_confirms, "CONFIRM_TIMEOUT_S", 0.1)
+    monkeypatch.setattr(confirms, "CONFIRM_TIMEOUT_S", 0.1)
     broker.on_publish = lambda: len(broker.connections) == 3 and broker.answer_last(Ack)
     publish(channel, 1)
     assert answers(channel, 0) == [("1", ACK)]
@@ -402,7 +404,7 @@ def test_a_broker_that_stays_silent_gets_a_new_connection(broker, channel, capsy
 def test_a_broker_with_an_alarm_is_not_silent(broker, channel, monkeypatch):
     """At its end, the time for an answer begins anew."""
     moments = chain([None] * 5, [partial(broker.alarm, Unblocked), partial(broker.answer, Ack, 1)])
-    monkeypatch.setattr(_confirms, "CONFIRM_TIMEOUT_S", 2 * publishing.POLL_S)
+    monkeypatch.setattr(confirms, "CONFIRM_TIMEOUT_S", 2 * publishing.POLL_S)
     publish(channel, 1)
     broker.alarm(Blocked)
     broker.on_wait = lambda: (next(moments) or bool)()
@@ -411,7 +413,7 @@ def test_a_broker_with_an_alarm_is_not_silent(broker, channel, monkeypatch):
 
 
 def test_an_alarm_ends_with_its_connection(broker, channel, monkeypatch):
-    monkeypatch.setattr(_confirms, "CONFIRM_TIMEOUT_S", 0.1)
+    monkeypatch.setattr(confirms, "CONFIRM_TIMEOUT_S", 0.1)
     publish(channel, 1)
     broker.alarm(Blocked)
     broker.lose()

@@ -8,14 +8,14 @@ from urllib.parse import urlsplit
 import pika
 import pytest
 
-from common import _urls as urls
 from common import exchange
 from common.connection import HEARTBEAT_S, connect, open_connection, parameters, refusal
+from common.consuming.subscriber import Subscriber
 from common.dead_letters import DeadLetters
 from common.errors import BrokerRefuses, ConfigError, FatalError, NotConfirmed
-from common.publishing import ConfirmedChannel
+from common.plumbing import urls as urls
+from common.publishing.channel import ConfirmedChannel
 from common.settings import Settings
-from common.subscribing import Subscriber
 from tests.support.orders import ids_in, publish_orders
 from tests.support.waiting import wait_until
 

@@ -9,7 +9,7 @@ from tests.support.pages import read
 from tests.support.paths import ROOT
 
 PACKAGE = "(?:common|facturas)"  # facturas: its name in the folder that the pages take
-MODULES = "|".join(file.stem for file in (ROOT / "common").glob("*.py") if file.stem != "__init__")
+MODULES = "|".join(file.stem for file in (ROOT / "common").glob("[a-z]*"))
 FILES = [
     file
     for pattern in ("README*.md", "docs/**/*", "tools/templates/**/*")

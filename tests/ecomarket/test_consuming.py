@@ -12,12 +12,14 @@ import pika
 import pytest
 
 from terminal import cli
-from common import exchange, publishing, subscribing
+from common import exchange
+from common.consuming import subscriber
+from common.publishing import channel as publishing
 from ecomarket import events
 from ecomarket.consumer import Consumer
 from terminal.config import KitError
-from terminal.listening import listen
-from terminal.problems import sentence
+from terminal.sentences.listening import listen
+from terminal.sentences.problems import sentence
 from tests.support.waiting import wait_until
 
 QUEUE, EVENTS = "loyalty_queue", 50
@@ -97,13 +99,13 @@ def test_events_prefetched_on_a_lost_connection_leave_the_memory(kit, shared_nod
 
 
 def test_events_that_waited_too_long_return_in_order_and_leave_the_memory(kit, monkeypatch):
-    monkeypatch.setattr(subscribing, "BATCH_S", -1)
+    monkeypatch.setattr(subscriber, "BATCH_S", -1)
     with consuming(kit) as (consumer, loop, begun):
         wait_for_all()
         prefetched = in_memory()
         consumer.basic_ack(begun, consumer.once(begun, done))
         with monkeypatch.context() as patch:
-            patch.setattr(subscribing, "WAITS_AT_MOST_S", 0)
+            patch.setattr(subscriber, "WAITS_AT_MOST_S", 0)
             again = [next(loop)]
         assert not [one for one in prefetched if one()]
         while len(again) < EVENTS - 1:
@@ -205,7 +207,7 @@ def test_no_event_is_begun_after_a_stop_that_came_while_the_batch_before_it_ende
 
 
 def test_a_batch_that_is_old_takes_no_more(kit, monkeypatch):
-    monkeypatch.setattr(subscribing, "BATCH_S", -1)
+    monkeypatch.setattr(subscriber, "BATCH_S", -1)
     with consuming(kit) as (consumer, loop, begun):
         wait_for_all()
         consumer.basic_ack(begun, consumer.once(begun, done))
@@ -216,7 +218,7 @@ def test_a_batch_that_is_old_takes_no_more(kit, monkeypatch):
 def test_a_batch_that_takes_long_to_end_leaves_its_consumer_no_less_time_for_the_next(
     kit, monkeypatch
 ):
-    monkeypatch.setattr(subscribing, "BATCH_S", -1)
+    monkeypatch.setattr(subscriber, "BATCH_S", -1)
     with consuming(kit) as (consumer, loop, begun):
         wait_for_all()
         monkeypatch.setattr(consumer, "_idle_timeout", 0.3)
@@ -227,7 +229,7 @@ def test_a_batch_that_takes_long_to_end_leaves_its_consumer_no_less_time_for_the
 
 
 def test_nothing_is_locked_while_a_service_is_called(kit, monkeypatch):
-    monkeypatch.setattr(subscribing, "BATCH_S", 60)
+    monkeypatch.setattr(subscriber, "BATCH_S", 60)
     with consuming(kit) as (consumer, loop, begun):
         wait_for_all()
         consumer.basic_ack(begun, consumer.once(begun, done))
@@ -270,7 +272,7 @@ def test_a_copy_that_a_full_queue_refuses_is_sent_again(kit, monkeypatch):
 
 
 def test_a_stop_acks_nothing_whose_copy_has_no_confirm(kit, monkeypatch):
-    monkeypatch.setattr(subscribing, "STOP_TIMEOUT_S", -1)
+    monkeypatch.setattr(subscriber, "STOP_TIMEOUT_S", -1)
     with consuming(kit) as (consumer, loop, begun):
         consumer.dead_letter(begun, ValueError("no"))
         consumer.stop_wanted = True

@@ -9,10 +9,10 @@ from pathlib import Path
 
 import pytest
 
-from common import sqlite_ledger
 from common.errors import FatalError, PermanentError, Stopped
+from common.ledger import sqlite
 from ecomarket.events import Event
-from ecomarket.ledger import Ledger as ShopLedger
+from ecomarket.state.ledger import Ledger as ShopLedger
 from tests.support.examples import EXAMPLES, private_postgres
 from tests.support.waiting import wait_until
 from tools.templates.service.ledger import Ledger as TakenLedger
@@ -269,7 +269,7 @@ def test_four_that_start_at_once_apply_each_effect_once(opened, event, stored):
 
 @every
 def test_with_a_backlog_each_of_four_gets_its_turn(ledger, opened, event, monkeypatch):
-    monkeypatch.setattr(sqlite_ledger, "TURN_S", 0.1)
+    monkeypatch.setattr(sqlite, "TURN_S", 0.1)
     served, over = set(), threading.Event()
 
     def consume(worker: int):

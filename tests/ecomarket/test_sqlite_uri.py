@@ -7,7 +7,7 @@ from urllib.parse import unquote, urlsplit
 
 import pytest
 
-from ecomarket._sqlite_uri import sqlite_uri
+from ecomarket.state.sqlite_uri import sqlite_uri
 
 pytestmark = pytest.mark.windows(reason="its paths have drives and backslashes")
 

@@ -16,10 +16,10 @@ from pika.adapters.thread_safe_connection import Channel
 ROOT = Path(__file__).resolve().parents[2]
 sys.path[0] = str(ROOT)  # as for a script in the root folder
 
-from common.publishing import ConfirmedChannel  # noqa: E402
+from common.publishing.channel import ConfirmedChannel  # noqa: E402
 from ecomarket.consumer import Consumer  # noqa: E402
-from ecomarket.ledger import Ledger  # noqa: E402
 from ecomarket.outbox import Outbox  # noqa: E402
+from ecomarket.state.ledger import Ledger  # noqa: E402
 
 LAST_EFFECT = 20  # in the middle of a batch
 LAST_WRITTEN = 1500  # more than a window: the broker has confirmed some

@@ -3,7 +3,7 @@
 import time
 from contextlib import contextmanager
 
-from common._confirms import CONFIRM_TIMEOUT_S
+from common.publishing.confirms import CONFIRM_TIMEOUT_S
 from ecomarket import CONSUMERS
 from tests.faults.account import totals
 from tests.faults.scene import ENDLESS, confirmed

@@ -8,7 +8,7 @@ import pytest
 
 from common.exchange import retry_queue
 from ecomarket import CONSUMERS
-from terminal.greeting import read_greeting
+from terminal.broker.greeting import read_greeting
 from tests.faults.cluster import Cluster, make_leader, observe_from, queues, scene_on
 from tests.faults.scene import DRAIN_S, ENDLESS
 from tests.support.waiting import wait_until

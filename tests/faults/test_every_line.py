@@ -26,8 +26,8 @@ from pathlib import Path
 import pika
 import pytest
 
-from common._message import Message, OutboxEntry
 from common.exchange import DEAD_LETTER_QUEUE, declare, topology
+from common.publishing.message import Message, OutboxEntry
 from common.retry import failed_copy
 from ecomarket import CONSUMERS, EXCHANGE
 from ecomarket.events import decode, encode, now, properties, user_created

@@ -14,7 +14,7 @@ import pytest
 
 from common import ACK
 from common.exchange import DEAD_LETTER_QUEUE, EXCHANGE, retry_queue
-from common.publishing import ConfirmedChannel
+from common.publishing.channel import ConfirmedChannel
 from ecomarket import CONSUMERS, events
 from ecomarket.simulation import CRASH_CODE
 from tests.faults import account, fuzz

@@ -4,7 +4,7 @@ import signal
 
 import pytest
 
-from common.publishing import WINDOW
+from common.publishing.channel import WINDOW
 from ecomarket import CONSUMERS
 from ecomarket.outbox import Outbox
 from tests.faults.scene import USER, confirmed

@@ -2,8 +2,8 @@
 
 import pytest
 
-from terminal import problems
 from common import BrokerRefuses, ConfirmedChannel, Settings, Subscriber, connect, exchange
+from terminal.sentences import problems
 from tests.support.refusals import SETUP
 
 

@@ -6,9 +6,9 @@ from contextlib import closing
 
 import pytest
 
-from common.crash_loop import MAX_STARTS
+from common.consuming.crash_loop import MAX_STARTS
 from ecomarket.events import user_created
-from terminal._sources import OVERRIDDEN_ON_PURPOSE
+from terminal.config.sources import OVERRIDDEN_ON_PURPOSE
 from terminal.urls import BrokerUrl
 from tests.support.edited_kit import LOYALTY, EditedKit
 from tests.support.kit import failed_headers

@@ -3,8 +3,8 @@
 import pytest
 
 from terminal import cli
+from admin.queues import status
 from common import exchange
-from queue_admin import status
 from tests.support.paths import ROOT
 from tests.support.refusals import SETUP
 from tests.support.smoke import definitions

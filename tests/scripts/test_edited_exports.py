@@ -8,7 +8,7 @@ from decimal import Decimal
 import pika
 import pytest
 
-from dead_letter_admin import _json_objects, export
+from admin.dead_letters import _json_objects, export
 from ecomarket.dead_letters import DeadLetter
 from tests.support.dead_letters import DLQ, SCRIPT, dead_letter
 

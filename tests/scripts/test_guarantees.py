@@ -9,7 +9,7 @@ from contextlib import closing
 
 import pytest
 
-from common.publishing import BATCH, WINDOW
+from common.publishing.channel import BATCH, WINDOW
 from ecomarket import events
 from ecomarket.outbox import Outbox
 from tests.support.waiting import wait_until

@@ -4,7 +4,7 @@ import pika
 import pytest
 
 from common.errors import BrokerRefuses
-from common.publishing import ConfirmedChannel
+from common.publishing.channel import ConfirmedChannel
 from terminal.urls import BrokerUrl
 from tests.support.dead_letters import DLQ, dead_letter
 from tests.support.lavinmq import LavinMQ

@@ -5,11 +5,11 @@ from dataclasses import replace
 import pytest
 
 from terminal import cli
+from admin.queues import freeing
 from common import exchange
 from common.exchange import DEAD_LETTER_QUEUE as DLQ
 from common.exchange import EXCHANGE
 from ecomarket import CONSUMERS
-from queue_admin import freeing
 from tests.support.names import declare_as_a_student, queues_of
 from tests.support.refusals import DEAD, EMAIL, PUBLISHER, SETUP, SIMULATOR, USER, assert_refused
 from tests.support.waiting import wait_until

@@ -5,8 +5,8 @@ import pytest
 
 from common.connection import connect
 from common.errors import BrokerUnavailable
-from terminal.greeting import read_greeting
-from terminal.problems import sentence
+from terminal.broker.greeting import read_greeting
+from terminal.sentences.problems import sentence
 from tests.support.kit import own_vhost
 from tools.brokers.node import new_node
 

@@ -7,11 +7,11 @@ from socketserver import TCPServer
 import pytest
 from pika.exceptions import ConnectionClosedByBroker
 
-from common import subscribing
 from common.connection import refusal
-from terminal.greeting import read_greeting
+from common.consuming import subscriber
+from terminal.broker.greeting import read_greeting
 from terminal.management import ManagementClient
-from terminal.problems import describe
+from terminal.sentences.problems import describe
 from tests.support.accounts import clear_limit, own_user, set_limit
 from tests.support.refusals import DEAD, EMAIL, PUBLISHER, SETUP, USER, assert_refused
 
@@ -194,7 +194,7 @@ def test_an_event_that_takes_longer_than_the_broker_waits_names_the_prefetch(imp
 def test_many_slow_events_never_keep_one_waiting_for_longer_than_the_broker_does(
     impatient, monkeypatch
 ):
-    monkeypatch.setattr(subscribing, "WAITS_AT_MOST_S", 1)
+    monkeypatch.setattr(subscriber, "WAITS_AT_MOST_S", 1)
     publish_slow(impatient, count=12, seconds=0.4)
     result = impatient.call_ok(EMAIL, "--limit", "12")
     assert "Desde ahora, como mucho 3 a la vez." in result.stdout

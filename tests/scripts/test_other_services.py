@@ -8,9 +8,9 @@ import pika
 import pytest
 
 from common import exchange
+from common.consuming.subscriber import Subscriber
 from common.errors import PermanentError
 from common.settings import Settings
-from common.subscribing import Subscriber
 from ecomarket import CONSUMERS
 from terminal.config import KitError
 from tests.support.dead_letters import DLQ, SCRIPT, dead_letter, objects

@@ -13,7 +13,7 @@ from common import connection
 from common.errors import BrokerUnavailable
 from common.exchange import DEAD_LETTER_QUEUE, retry_queue
 from ecomarket import CONSUMERS
-from terminal.problems import sentence
+from terminal.sentences.problems import sentence
 from tests.support.accounts import own_user, set_password
 from tests.support.fault_proxy import Proxy
 from tests.support.kit import Kit

@@ -9,8 +9,8 @@ import pytest
 from common.connection import connect, refusal
 from common.errors import BrokerRefuses
 from common.settings import Settings
-from terminal.greeting import speaks_tls
-from terminal.problems import sentence
+from terminal.broker.greeting import speaks_tls
+from terminal.sentences.problems import sentence
 from tests.support.certificates import certificates
 from tests.support.kit import Kit
 from tests.support.waiting import wait_until

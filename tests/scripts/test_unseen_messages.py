@@ -7,13 +7,13 @@ from types import SimpleNamespace
 import pika
 import pytest
 
+from admin.queues import status, transit
+from admin.queues.inspection import list_queues
+from admin.queues.other_queues import OtherQueue
+from admin.queues.queue_statistics import Management
 from common import ConfirmedChannel, PermanentError, Settings, Subscriber, connect, exchange
 from common.dead_letters import DeadLetters
 from common.errors import BrokerUnavailable
-from queue_admin import status, transit
-from queue_admin.inspection import list_queues
-from queue_admin.other_queues import OtherQueue
-from queue_admin.queue_statistics import Management
 from terminal.management import ManagementClient
 from tests.support.dead_letters import DLQ, SCRIPT, dead_letter
 from tests.support.edited_kit import EditedKit

@@ -13,7 +13,7 @@ import pytest
 
 from terminal import console
 from ecomarket import CONSUMERS
-from terminal._backlog import MAX_WRITES
+from terminal.console._backlog import MAX_WRITES
 from tests.support.paths import ROOT
 from tests.support.signups import SERVICE, register, request, waiting_events
 from tests.support.waiting import WAIT_S, wait_until

@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from terminal.greeting import read_greeting
+from terminal.broker.greeting import read_greeting
+from terminal.config.url_parts import MANAGEMENT_PORT
 from terminal.management import PORT_OFFSET
-from terminal.url_parts import MANAGEMENT_PORT
 from tools.brokers.container import Container
 from tools.brokers.install import find_server
 from tools.brokers.node import CTL_TIMEOUT_S, Node, run_ctl

@@ -8,7 +8,7 @@ from dataclasses import replace
 import pika
 
 from common import ACK
-from common.publishing import ConfirmedChannel
+from common.publishing.channel import ConfirmedChannel
 from terminal.urls import BrokerUrl
 from tests.support.running import Running
 

@@ -13,8 +13,9 @@ from pathlib import Path
 import pika
 import pytest
 
-from terminal import cli, problems
-from terminal._values import NAMES
+from terminal import cli
+from terminal.config._values import NAMES
+from terminal.sentences import problems
 from tests.support import smoke
 from tests.support.accounts import own_user, set_permissions
 from tests.support.kit import Kit

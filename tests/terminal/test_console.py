@@ -235,7 +235,7 @@ def test_utf8_mode_changes_a_pipe_on_windows_only_if_the_user_chose_it(flags, ho
 
 FAILS_BEFORE_EXIT = """
 import signal, types
-from terminal.stopping import stop_on_signals
+from terminal.console.stopping import stop_on_signals
 with stop_on_signals(types.SimpleNamespace(stop_wanted=False), before_exit=lambda: 1 / 0):
     signal.raise_signal(signal.SIGINT)
     signal.raise_signal(signal.SIGINT)

@@ -12,10 +12,10 @@ from types import SimpleNamespace
 
 import pytest
 
-from terminal import refresh_loop
+from admin import refresh_loop
+from admin.queues import flow_view
+from admin.queues.status import Found
 from common import exchange
-from queue_admin import flow_view
-from queue_admin.status import Found
 from terminal.config import load
 from tests.support.kit import added_queues
 from tests.support.paths import ROOT

@@ -11,7 +11,7 @@ from pika import exceptions
 
 from terminal import config
 from common.connection import refusal, unavailable
-from terminal.problems import sentence
+from terminal.sentences.problems import sentence
 from tests.support.certificates import certificates
 from tests.support.kit import Kit
 from tests.support.paths import ROOT, copy_packages

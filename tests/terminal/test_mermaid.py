@@ -1,7 +1,7 @@
 """The diagram of `setup_queues.py --show mermaid`."""
 
 from terminal import config
-from queue_admin.diagrams import mermaid
+from admin.queues.diagrams import mermaid
 
 
 def test_the_diagram_names_no_program_as_the_publisher():

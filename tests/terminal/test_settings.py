@@ -6,8 +6,8 @@ from types import SimpleNamespace
 import pytest
 
 from terminal import cli, config
-from terminal._values import NAMES
 from terminal.config import DEFAULTS, ConfigError
+from terminal.config._values import NAMES
 from terminal.management import default_address
 from terminal.urls import BrokerUrl, masked
 from tools.system import dotenv_file

@@ -4,8 +4,9 @@ import sys
 
 import pytest
 
-from terminal import _sources, cli, config
-from terminal._values import NAMES
+from terminal import cli, config
+from terminal.config import sources
+from terminal.config._values import NAMES
 from tests.support.refusals import SECRET
 
 
@@ -13,8 +14,8 @@ from tests.support.refusals import SECRET
 def dotenv(tmp_path, monkeypatch):
     """Use a new process's state, and return the path of its .env."""
     monkeypatch.setattr(config, "ROOT", tmp_path)
-    monkeypatch.setattr(_sources, "_warned", set())
-    for name in (*NAMES, _sources.OVERRIDDEN_ON_PURPOSE):
+    monkeypatch.setattr(sources, "_warned", set())
+    for name in (*NAMES, sources.OVERRIDDEN_ON_PURPOSE):
         monkeypatch.delenv(name, raising=False)
     return tmp_path / ".env"
 
@@ -47,7 +48,7 @@ def test_a_variable_that_hides_a_value_of_dotenv_is_named_once(
         ({"RETRY_DELAYS": ""}, {}),
         ({"QUEUE_TYPE": "classic"}, {}),
         ({"RETRY_DELAYS": "2"}, {"RETRY_DELAYS": "3"}),
-        ({"RETRY_DELAYS": "2", _sources.OVERRIDDEN_ON_PURPOSE: "1"}, {}),
+        ({"RETRY_DELAYS": "2", sources.OVERRIDDEN_ON_PURPOSE: "1"}, {}),
     ],
 )
 def test_a_variable_that_hides_nothing_gets_no_warning(

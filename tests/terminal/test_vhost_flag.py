@@ -2,9 +2,9 @@
 
 import pytest
 
-from terminal import _sources, cli, config
-from terminal._values import NAMES
-from terminal.config import ConfigError
+from terminal import cli, config
+from terminal.config import ConfigError, sources
+from terminal.config._values import NAMES
 from tools.classroom import store
 from tools.classroom.accounts import Student
 
@@ -90,4 +90,4 @@ def test_a_sentence_about_the_url_says_that_the_flag_has_changed_it(monkeypatch)
     monkeypatch.setattr("sys.argv", ["script.py", "--vhost", "clse"])
     monkeypatch.setenv("RABBITMQ_VHOST", "otro")
     urls("--vhost", "clse")
-    assert _sources.source_of("RABBITMQ_URL") == "RABBITMQ_VHOST viene de la línea de comandos"
+    assert sources.source_of("RABBITMQ_URL") == "RABBITMQ_VHOST viene de la línea de comandos"

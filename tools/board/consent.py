@@ -7,7 +7,7 @@ import threading
 from collections import Counter
 from functools import reduce
 
-from queue_admin.agreement import Agreement
+from admin.queues.agreement import Agreement
 from tools.board.validation import ConfirmationRequired, Request
 
 MAX_OPEN_QUESTIONS = 100  # A yes to an older question covers nothing, and the board asks again.

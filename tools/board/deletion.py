@@ -6,10 +6,10 @@ because other people's queues would lose their bindings with it.
 
 from collections.abc import Callable
 
+from admin.queues import freeing
+from admin.queues.agreement import delete_agreed_queues, why_kept
 from common.connection import connect
-from queue_admin import freeing
-from queue_admin.agreement import delete_agreed_queues, why_kept
-from terminal.class_vhost import refuse_in_class
+from terminal.broker.class_vhost import refuse_in_class
 from terminal.config import KitError, Settings
 from tools.board import queues
 from tools.board.consent import ConsentTracker

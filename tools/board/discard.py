@@ -3,12 +3,12 @@
 from dataclasses import replace
 from urllib.parse import urlencode
 
+from admin.dead_letters import safe_reading
+from admin.dead_letters.discarding import only_agreed
+from admin.queues.agreement import Agreement
 from common.exchange import DEAD_LETTER_QUEUE
-from dead_letter_admin import safe_reading
-from dead_letter_admin.discarding import only_agreed
 from ecomarket.dead_letters import DeadLetter
-from queue_admin.agreement import Agreement
-from terminal.class_vhost import refuse_in_class
+from terminal.broker.class_vhost import refuse_in_class
 from terminal.config import KitError, Settings
 from tools.board.consent import ConsentTracker
 from tools.board.validation import Request

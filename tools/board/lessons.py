@@ -12,12 +12,12 @@ from dataclasses import replace
 from typing import TypedDict
 
 from terminal import config, console
+from admin.queues import freeing
+from admin.queues.freeing import LESSON_DELAYS_S
 from common.exchange import DEAD_LETTER_QUEUE
 from ecomarket import CONSUMERS
-from queue_admin import freeing
-from queue_admin.freeing import LESSON_DELAYS_S
+from terminal.broker.greeting import require_quorum_queues
 from terminal.config import KitError, Settings
-from terminal.greeting import require_quorum_queues
 from tools.board.actions import build_consumer_command
 from tools.board.deletion import QueueDeleter
 from tools.board.examples import ExampleRunner, OutboxStatus, build_subscriber_command

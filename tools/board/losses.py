@@ -9,12 +9,12 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from typing import Any, NamedTuple
 
+from admin.dead_letters import safe_reading
+from admin.queues.agreement import Agreement, describe_dead_letters
+from admin.queues.queue_statistics import Management
+from admin.queues.status import Found
 from common.connection import connect
 from common.exchange import DEAD_LETTER_QUEUE
-from dead_letter_admin import safe_reading
-from queue_admin.agreement import Agreement, describe_dead_letters
-from queue_admin.queue_statistics import Management
-from queue_admin.status import Found
 from terminal.config import ConfigError, Settings
 from terminal.ownership import Probe, main_queue
 from tools.board import queues

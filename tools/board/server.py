@@ -25,7 +25,7 @@ from urllib.parse import parse_qs
 
 from terminal import cli, console
 from terminal.config import KitError
-from terminal.problems import sentence
+from terminal.sentences.problems import sentence
 from terminal.windows import as_typed_here
 from tools.board.export import PAGE_DIR, render_index_page, render_standalone_page
 from tools.board.log import Log

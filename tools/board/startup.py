@@ -2,7 +2,7 @@
 
 from terminal import console
 from terminal.config import KitError
-from terminal.problems import sentence
+from terminal.sentences.problems import sentence
 from tools.brokers import lifecycle
 
 

@@ -16,7 +16,7 @@ from pathlib import Path
 
 from terminal import config, console
 from terminal.config import KitError
-from terminal.url_parts import MANAGEMENT_PORT
+from terminal.config.url_parts import MANAGEMENT_PORT
 from terminal.urls import AMQP_PORTS, BrokerUrl
 from tools.brokers import accounts, known_logins
 from tools.brokers.base import Broker, default_guest_login

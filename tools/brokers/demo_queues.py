@@ -13,14 +13,14 @@ from typing import Any
 from pika.exceptions import ChannelClosedByBroker
 
 from terminal import config
+from admin.queues import status
+from admin.queues.inspection import RESOURCE_LOCKED, ask
+from admin.queues.queue_statistics import Management
 from common import exchange
 from common.connection import Connection, connect
 from common.exchange import DEAD_LETTER_QUEUE
 from ecomarket import simulation
-from queue_admin import status
-from queue_admin.inspection import RESOURCE_LOCKED, ask
-from queue_admin.queue_statistics import Management
-from terminal._safe_deletion import delete_queues
+from terminal.broker.safe_deletion import delete_queues
 from terminal.cli import EXIT_NO_BROKER
 from terminal.config import EXCHANGE, KitError, Settings
 from tools.system.wait import wait_until

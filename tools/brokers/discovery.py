@@ -23,9 +23,9 @@ from enum import Enum, auto
 from pathlib import Path
 
 from terminal import cli, config, console
+from terminal.broker.greeting import read_greeting
 from terminal.config import KitError, Settings
-from terminal.greeting import read_greeting
-from terminal.problems import sentence
+from terminal.sentences.problems import sentence
 from terminal.urls import BrokerUrl, masked
 from tools.brokers import compose, portable
 from tools.brokers.base import Broker, NoBroker, url_for_display

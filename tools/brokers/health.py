@@ -13,7 +13,7 @@ from pika.amqp_object import Method
 
 from terminal import config
 from common import connection
-from terminal.greeting import AMQP_HEADER
+from terminal.broker.greeting import AMQP_HEADER
 from terminal.urls import BrokerUrl
 from tools.brokers.probes import answers_amqp
 

@@ -12,7 +12,7 @@ from typing import Any
 from urllib.error import HTTPError
 
 from terminal import cli, console
-from common._waiting import breakable
+from common.plumbing.waiting import breakable
 from terminal.config import ConfigError, KitError, Settings
 from terminal.management import ManagementClient, default_address
 from tools.system.wait import wait_until

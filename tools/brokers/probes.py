@@ -5,7 +5,7 @@ import re
 import socket
 from datetime import datetime, timedelta, timezone
 
-from terminal.greeting import AMQP_HEADER, METHOD_FRAME, Greeting
+from terminal.broker.greeting import AMQP_HEADER, METHOD_FRAME, Greeting
 from terminal.urls import LOCAL_HOSTS
 
 EXPIRY_WARNING_PERIOD = timedelta(days=30)

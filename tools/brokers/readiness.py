@@ -9,17 +9,17 @@ from typing import Any
 from pika.exceptions import ChannelClosedByBroker
 from pika.spec import Connection as Alarm
 
+from admin.queues.findings import FAILED, NOT_CHECKED, OK, WARNING, Finding
+from admin.queues.inspection import ACCESS_REFUSED, API_ERRORS, NOT_FOUND, Inspection, ask
 from common import exchange
-from common._pika_patches import closing_reason
-from common._waiting import breakable
 from common.connection import CLOSE_TIMEOUT_S, LOST, Connection, connect, open_connection
-from queue_admin.findings import FAILED, NOT_CHECKED, OK, WARNING, Finding
-from queue_admin.inspection import ACCESS_REFUSED, API_ERRORS, NOT_FOUND, Inspection, ask
-from terminal._safe_deletion import delete_queues
-from terminal.class_vhost import at_home, in_class
+from common.plumbing.pika_patches import closing_reason
+from common.plumbing.waiting import breakable
+from terminal.broker.class_vhost import at_home, in_class
+from terminal.broker.safe_deletion import delete_queues
 from terminal.config import KitError, Settings
 from terminal.management import ManagementClient
-from terminal.problems import sentence
+from terminal.sentences.problems import sentence
 from tools.system.wait import wait_until
 
 ANSWER_TIMEOUT_S = 10

@@ -15,12 +15,12 @@ from http import HTTPStatus
 from urllib.error import HTTPError
 
 from terminal import config, console
+from admin.queues import status
+from admin.queues.foreign_bindings import bound_to_exchange
+from admin.queues.inspection import API_ERRORS
 from common import exchange
 from common.connection import Connection, connect
-from queue_admin import status
-from queue_admin.foreign_bindings import bound_to_exchange
-from queue_admin.inspection import API_ERRORS
-from terminal.class_vhost import is_given_by_a_class, refuse_in_class
+from terminal.broker.class_vhost import is_given_by_a_class, refuse_in_class
 from terminal.config import EXCHANGE, ConfigError, KitError, Settings
 from terminal.management import ALL_PERMISSIONS, ManagementClient, segment
 from terminal.urls import BrokerUrl, masked

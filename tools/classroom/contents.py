@@ -7,10 +7,10 @@ from functools import partial
 from threading import Semaphore
 
 from terminal import config, console
-from common._waiting import breakable, in_background
+from admin.queues import transit
+from admin.queues.status import sure_depth
 from common.connection import connect
-from queue_admin import transit
-from queue_admin.status import sure_depth
+from common.plumbing.waiting import breakable, in_background
 from terminal.config import KitError, Settings
 from terminal.urls import BrokerUrl
 from tools.brokers.management import AdminClient

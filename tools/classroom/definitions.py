@@ -27,7 +27,7 @@ MAX_QUEUES = 100  # per virtual host; in `clase`, per student
 MAX_QUEUE_BYTES = 100_000_000  # per queue: about 150,000 events
 SIZE_POLICY = "classroom"
 # A queue obeys one policy. This one yields to a person's, whose default priority is 0, and to that
-# of terminal/_safe_deletion.py.
+# of terminal/broker/safe_deletion.py.
 SIZE_POLICY_PRIORITY = -1
 # In `clase`, a student owns the names with their user after the first dot, such as
 # `loyalty_queue.ana-lopez.3f2a`.

@@ -6,7 +6,7 @@ from dataclasses import dataclass, replace
 from terminal import console
 from common.exchange import DEAD_LETTER_QUEUE
 from ecomarket import CONSUMERS
-from terminal._safe_deletion import POLICY_NAME
+from terminal.broker.safe_deletion import POLICY_NAME
 from terminal.config import CLASS_VHOST, KitError
 from terminal.management import segment
 from terminal.urls import endpoints

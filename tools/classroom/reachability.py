@@ -10,7 +10,7 @@ import sys
 from contextlib import suppress
 
 from terminal import cli, config, console
-from terminal.url_parts import MANAGEMENT_PORT
+from terminal.config.url_parts import MANAGEMENT_PORT
 from terminal.urls import AMQP_PORTS, BrokerUrl
 from tools.brokers.probes import answers_amqp
 

@@ -5,8 +5,8 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Any
 
+from admin.queues import transit
 from common import exchange
-from queue_admin import transit
 from tools.brokers.management import AdminClient
 from tools.classroom.accounts import Student
 

@@ -8,8 +8,8 @@ from pathlib import Path
 from urllib.parse import urlsplit
 
 from terminal import console
-from terminal._class_login import FILE as FILE
 from terminal.config import CLASS_FOLDER, CLASS_VHOST, KitError
+from terminal.config.class_login import FILE as FILE
 from terminal.urls import BrokerUrl
 from tools.classroom.accounts import Student
 from tools.system import own_files

@@ -6,8 +6,8 @@ from dataclasses import asdict
 from pathlib import Path
 
 from terminal import cli, config, console
+from terminal.broker.greeting import read_greeting, require_quorum_queues
 from terminal.config import KitError, Settings
-from terminal.greeting import read_greeting, require_quorum_queues
 from terminal.urls import BrokerUrl
 from tools.brokers import discovery, lifecycle
 from tools.brokers.base import Broker, NoBroker, warn_if_classroom_closed

@@ -7,10 +7,10 @@ from argparse import Namespace
 from pathlib import Path
 
 from terminal import cli, config, console
+from admin.queues import status
 from common.connection import connect
-from queue_admin import status
+from terminal.broker.greeting import read_greeting
 from terminal.config import Settings
-from terminal.greeting import read_greeting
 from tools.brokers import discovery
 from tools.brokers.demo_queues import EMAIL
 from tools.commands.demo_runner import DemoRunner, DemoScript

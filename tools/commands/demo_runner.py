@@ -9,8 +9,8 @@ from pathlib import Path
 from typing import NoReturn
 
 from terminal import console
-from terminal._sources import OVERRIDDEN_ON_PURPOSE
 from terminal.config import ROOT
+from terminal.config.sources import OVERRIDDEN_ON_PURPOSE
 from tools.system.child import ScriptProcess
 from tools.system.wait import wait_until
 

@@ -16,10 +16,11 @@ from contextlib import closing
 from pathlib import Path
 from urllib.parse import urlsplit
 
-from terminal import _moved_venv, cli, config, console
+from terminal import cli, config, console
+from admin.queues.findings import COLOURS, FAILED, MARKS, NOT_CHECKED, OK, WARNING
 from ecomarket import CONSUMERS
-from queue_admin.findings import COLOURS, FAILED, MARKS, NOT_CHECKED, OK, WARNING
-from terminal.greeting import Greeting, read_greeting, speaks_tls
+from terminal.broker.greeting import Greeting, read_greeting, speaks_tls
+from terminal.sentences import moved_venv
 from terminal.urls import LOCAL_HOSTS, BrokerUrl
 from tools import environment
 from tools.brokers import compose, portable
@@ -94,7 +95,7 @@ def sqlite() -> Iterator[Finding]:
 
 
 def packages() -> Iterator[Finding]:
-    if moved := _moved_venv.explain_move(environment.VENV):
+    if moved := moved_venv.explain_move(environment.VENV):
         yield FAILED, moved
     elif all(map(importlib.util.find_spec, ("pika", "dotenv"))):
         importlib.import_module("pika")
@@ -294,7 +295,7 @@ def login(loaded: config.Settings, url: str, endpoint: str) -> Finding:
         unchecked = "sin pika no se comprueban la contraseña, las alarmas ni las colas"
         return NOT_CHECKED, f"un broker responde en {endpoint}; {unchecked}"
     from common import connection
-    from terminal.problems import sentence
+    from terminal.sentences.problems import sentence
 
     try:
         with connection.connect(dataclasses.replace(loaded, urls=(url,))):

@@ -9,8 +9,8 @@ from contextlib import ExitStack
 from pathlib import Path
 
 from terminal import cli, console
+from terminal.broker.greeting import require_quorum_queues
 from terminal.config import ROOT
-from terminal.greeting import require_quorum_queues
 from tools.judge import batch, brokers, submission
 from tools.judge.challenges import CHALLENGES
 from tools.judge.display import JUDGED_AS_COURSE_NOTICE, WIDTH, print_evidence, print_message_body

@@ -12,10 +12,10 @@ from pathlib import Path
 from urllib.error import HTTPError
 
 from terminal import cli, config, console
-from common._waiting import breakable
+from common.plumbing.waiting import breakable
 from terminal.config import CLASS_VHOST
+from terminal.config.url_parts import MANAGEMENT_PORT
 from terminal.management import default_address, direct_opener
-from terminal.url_parts import MANAGEMENT_PORT
 from terminal.urls import BrokerUrl, endpoints, masked
 from tools import environment
 from tools.classroom.reachability import (
@@ -86,9 +86,9 @@ def log_in(settings: config.Settings, url: str) -> None:
 
     Raises ConfigError, BrokerUnavailable or BrokerUnreachable.
     """
-    from terminal import problems
     from common.connection import LOST, open_connection, refusal
     from common.errors import BrokerUnavailable
+    from terminal.sentences import problems
 
     try:
         breakable(lambda: open_connection(url, settings.ca_file).close())

@@ -4,7 +4,7 @@ from argparse import Namespace
 from dataclasses import asdict
 
 from terminal import cli, config, console
-from queue_admin.findings import FAILED, NOT_CHECKED, OK, WARNING, print_finding
+from admin.queues.findings import FAILED, NOT_CHECKED, OK, WARNING, print_finding
 from tools.smoke.checks import SmokeTest, StepResult
 
 

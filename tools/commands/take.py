@@ -19,6 +19,7 @@ from terminal.config import ROOT, ConfigError, KitError
 
 # That of pyproject.toml, which an installed kit does not have. A test compares the two.
 VERSION = "12.0"
+COMMON = ROOT / "common"
 SERVICE_TEMPLATE_FOLDER = ROOT / "tools" / "templates" / "service"
 # The kit's pages are not copied, so the comments lose what cites them.
 DOCS_CITATION = re.compile(r"(\s+#)?\s+\(docs/[^)]*\)|\n+The kit's page docs/.*")
@@ -72,7 +73,7 @@ def derive_package_name(folder_name: str) -> str:
 def files(package: str) -> dict[str, str]:
     """Return the text of each file, by its path in the folder."""
     texts = {
-        f"{package}/{file.name}": DOCS_CITATION.sub("", _read_text(file))
+        f"{package}/{file.relative_to(COMMON).as_posix()}": DOCS_CITATION.sub("", _read_text(file))
         for file in find_common_package_files()
     }
     texts[f"{package}/__init__.py"] += f'\n\n__version__ = "{VERSION}"  # of rabbitmq-en-clase\n'
@@ -88,19 +89,25 @@ def find_common_package_files() -> list[Path]:
     """Return common/__init__.py and every module that its import statements lead to.
 
     The folder is not listed, because a kit that was unpacked over an older one has more files."""
-    helpers = [ROOT / "common" / "__init__.py"]
+    helpers = [COMMON / "__init__.py"]
     for file in helpers:  # the list grows meanwhile
         helpers += sorted(_find_imported_files(file) - set(helpers))
     return helpers
 
 
 def _find_imported_files(file: Path) -> set[Path]:
-    """Return the files beside this one that it imports."""
-    modules: set[str] = set()
+    """Return the files of common/ that this one imports, and the __init__.py of their folders."""
+    modules: set[Path] = set()
     for node in ast.walk(ast.parse(_read_text(file))):
         if isinstance(node, ast.ImportFrom) and node.level:
-            modules.update([node.module] if node.module else [alias.name for alias in node.names])
-    return {file.with_name(f"{module}.py") for module in modules}
+            source = file.parents[node.level - 1].joinpath(*(node.module or "").split("."))
+            modules |= {source, source.parent, *(source / alias.name for alias in node.names)}
+    # As in Python, a folder hides a file of its name.
+    files = (
+        module / "__init__.py" if module.is_dir() else module.with_suffix(".py")
+        for module in modules
+    )
+    return {file for file in files if file.is_relative_to(COMMON) and file.is_file()}
 
 
 def _read_text(file: Path) -> str:

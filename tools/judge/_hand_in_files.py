@@ -178,5 +178,5 @@ def is_kit_package(path: Path) -> bool:
     return (
         path.name in PACKAGES
         and os.path.isfile(path / "__init__.py")
-        and os.path.isfile(path.with_name("terminal") / "config.py")
+        and os.path.isfile(path.with_name("terminal") / "cli.py")
     )

@@ -7,7 +7,7 @@ from pathlib import Path
 
 from terminal import config, console
 from common import connection
-from terminal.class_vhost import at_home, in_class
+from terminal.broker.class_vhost import at_home, in_class
 from terminal.urls import BrokerUrl, masked
 from tools.brokers import compose, discovery
 from tools.brokers.base import NoBroker

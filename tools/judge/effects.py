@@ -10,7 +10,7 @@ from contextlib import closing, suppress
 from pathlib import Path
 from typing import Protocol
 
-from ecomarket._sqlite_uri import sqlite_uri
+from ecomarket.state.sqlite_uri import sqlite_uri
 from tools.judge.history import ScenarioEvent
 from tools.system.wait import wait_until
 

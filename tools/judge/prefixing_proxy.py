@@ -11,7 +11,7 @@ from typing import Any
 from pika.frame import decode_frame
 from pika.spec import Basic, Exchange, Queue
 
-from terminal._safe_deletion import dead_letters_at_least_once
+from terminal.broker.safe_deletion import dead_letters_at_least_once
 from tools.judge._recovery import RecoveryTracker, is_recoverable
 from tools.judge.declarations import SERVER_NAMED_PREFIX
 from tools.trace.topology import DIRECT_REPLY_TO

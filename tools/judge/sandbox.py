@@ -19,7 +19,7 @@ from pika.spec import Basic
 from common import exchange
 from common.connection import parameters
 from ecomarket import CONSUMERS
-from terminal._safe_deletion import delete_queues
+from terminal.broker.safe_deletion import delete_queues
 from terminal.management import ALL_PERMISSIONS, ManagementClient
 from terminal.urls import BrokerUrl
 from tools.brokers.sync_channel import SyncChannel

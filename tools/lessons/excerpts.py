@@ -12,11 +12,12 @@ import re
 import textwrap
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass
-from pathlib import Path, PurePosixPath
+from pathlib import Path
 from typing import TypedDict
 
 from ecomarket import CONSUMERS
 from terminal.config import ROOT
+from tools.lessons.moved_files import MOVED
 from tools.lessons.spelling import LessonSyntaxError, quote, unrecognized_text_error
 
 SCRIPTS = (
@@ -30,8 +31,8 @@ SCRIPTS = (
 )
 OTHER_SOURCES = (
     "users_service.py",
-    "common/*.py",
-    "ecomarket/*.py",
+    "common/**/*.py",
+    "ecomarket/**/*.py",
     "retos/reto[0-9]_*.py",
     "docs/broker_retries.py",
     "lecciones/subscriber.py",
@@ -107,25 +108,14 @@ def parse(text: str, files: Collection[str]) -> CodeExcerpt:
     Raises LessonSyntaxError.
     """
     file, _, lines = (part.strip() for part in text.partition(":"))
-    file = _find_file(file, files)
+    file = MOVED.get(file, file)  # An update may have left the earlier file behind.
+    if file not in files:
+        raise LessonSyntaxError(f"{quote(file)} no es un archivo de código del kit")
     after, _, lines = lines.rpartition(" > ")
     first, _, last = lines.partition(" ... ")
     if not first:
         raise unrecognized_text_error(text)
     return CodeExcerpt(file, after.strip(), first.strip(), last.strip())
-
-
-def _find_file(path: str, files: Collection[str]) -> str:
-    """Return this file, or the only one of its name, because a lesson may quote one that has moved.
-
-    Raises LessonSyntaxError."""
-    name = PurePosixPath(path).name
-    namesakes = [file for file in files if PurePosixPath(file).name == name]
-    if path in files:
-        return path
-    if len(namesakes) == 1 and any(map(PurePosixPath(path).match, OTHER_SOURCES)):
-        return namesakes[0]
-    raise LessonSyntaxError(f"{quote(path)} no es un archivo de código del kit")
 
 
 def allowed_source_files() -> dict[str, Path]:

@@ -8,15 +8,15 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import TypeVar
 
-from common._waiting import breakable, in_background, never
+from admin.queues import inspection, policies
+from admin.queues.findings import FAILED, NOT_CHECKED, OK, WARNING, Finding
+from admin.queues.inspection import API_ERRORS, Inspection
 from common.connection import LOST, Connection, open_connection
 from common.errors import FatalError, NotConfirmed
-from queue_admin import inspection, policies
-from queue_admin.findings import FAILED, NOT_CHECKED, OK, WARNING, Finding
-from queue_admin.inspection import API_ERRORS, Inspection
-from terminal.class_vhost import in_class
+from common.plumbing.waiting import breakable, in_background, never
+from terminal.broker.class_vhost import in_class
+from terminal.broker.greeting import Greeting, read_greeting
 from terminal.config import Settings
-from terminal.greeting import Greeting, read_greeting
 from terminal.management import ManagementClient, segment
 from terminal.urls import BrokerUrl, url_host
 from tools.brokers.probes import RENEW_CERTIFICATE, certificate_expiry_warning

@@ -3,8 +3,8 @@
 import re
 from urllib.error import HTTPError
 
+from admin.queues.findings import FAILED, NOT_CHECKED, OK, Finding
 from common import exchange
-from queue_admin.findings import FAILED, NOT_CHECKED, OK, Finding
 from terminal.config import Settings
 from terminal.management import ManagementClient, segment
 from tools.brokers.readiness import check_disk_monitors

@@ -6,12 +6,12 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any
 
-from terminal import problems
+from admin.queues.findings import FAILED, NOT_CHECKED, Finding
 from common import RETURN
 from common.connection import refusal
 from common.errors import BrokerRefuses, MessageRefused, NotConfirmed, root_cause
-from queue_admin.findings import FAILED, NOT_CHECKED, Finding
-from terminal.greeting import Greeting
+from terminal.broker.greeting import Greeting
+from terminal.sentences import problems
 from tools.brokers.readiness import diagnose_alarm
 
 READ_THE_LOG = "Mira el log del broker, y rabbitmq-diagnostics cluster_status."

@@ -15,13 +15,13 @@ from pika.exceptions import ChannelClosedByBroker
 
 from common import exchange
 from common.connection import Channel, Connection
+from common.consuming.delivery import Delivery
+from common.consuming.subscriber import Subscriber
 from common.dead_letters import DeadLetters
-from common.delivery import Delivery
-from common.publishing import ConfirmedChannel
+from common.publishing.channel import ConfirmedChannel
 from common.retry import replays_of
 from common.settings import Settings
-from common.subscribing import Subscriber
-from terminal._safe_deletion import delete_queues
+from terminal.broker.safe_deletion import delete_queues
 from tools.smoke.diagnosis import (
     PermissionRefused,
     UnexpectedBrokerBehaviour,

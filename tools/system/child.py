@@ -10,8 +10,8 @@ from collections.abc import Callable, Mapping
 from contextlib import suppress
 from pathlib import Path
 
-from terminal._sources import OVERRIDDEN_ON_PURPOSE
 from terminal.config import ROOT
+from terminal.config.sources import OVERRIDDEN_ON_PURPOSE
 from tools.system import processes
 from tools.system.launcher import LAUNCHER
 from tools.system.wait import wait_until

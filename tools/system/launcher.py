@@ -27,8 +27,9 @@ def main() -> None:
     print(os.getpid(), flush=True)
     sys.argv = [str(root / sys.argv[1]), *sys.argv[2:]]
     # These are imported here, after sys.path has been set.
-    from terminal import _mistakes, console
-    from ecomarket._pace import set_pause_duration
+    from terminal import console
+    from ecomarket.consuming.pace import set_pause_duration
+    from terminal.sentences import mistakes
 
     threading.Thread(
         target=read_parent_commands, args=[detach_stdin_pipe(), set_pause_duration], daemon=True
@@ -39,7 +40,7 @@ def main() -> None:
         runpy.run_path(sys.argv[0], run_name="__main__")
     except Exception as error:
         sys.excepthook(type(error), error, error.__traceback__)
-        console.print_error(_mistakes.format_error_summary(error))
+        console.print_error(mistakes.format_error_summary(error))
         sys.exit(EXIT_CRASHED)
 
 

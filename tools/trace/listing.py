@@ -6,10 +6,10 @@ from http import HTTPStatus
 from typing import Any
 from urllib.error import HTTPError
 
+from admin.queues import transit
 from common.dead_letters import LOCK_QUEUE
 from common.exchange import DEAD_LETTER_QUEUE, retry_queue
 from ecomarket import CONSUMERS
-from queue_admin import transit
 from terminal.config import Settings
 from terminal.management import ManagementClient, segment
 from terminal.urls import BrokerUrl

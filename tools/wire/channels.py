@@ -24,7 +24,7 @@ from pika.spec import (
     Tx,
 )
 
-from common._pika_patches import without_deep_headers
+from common.plumbing.pika_patches import without_deep_headers
 from ecomarket import events
 from tools.wire.events import (
     Confirmed,

@@ -5,7 +5,7 @@ from tests.guards.guard import Guard
 GUARDS = [
     Guard(
         promise="The ledger does not call the handler for a duplicate.",
-        file="common/sqlite_ledger.py",
+        file="common/ledger/sqlite.py",
         text="self.handle(event, handler) if self.note(event) else None",
         broken="(self.note(event), self.handle(event, handler))[1]",
         test=(
@@ -15,7 +15,7 @@ GUARDS = [
     ),
     Guard(
         promise="What a failed handler wrote is undone.",
-        file="common/sqlite_ledger.py",
+        file="common/ledger/sqlite.py",
         text="            self.undo_event(event)\n",
         broken="",
         test=(
@@ -25,14 +25,14 @@ GUARDS = [
     ),
     Guard(
         promise="A commit reaches the disk before it returns.",
-        file="common/sqlite_ledger.py",
+        file="common/ledger/sqlite.py",
         text="synchronous = FULL",
         broken="synchronous = OFF",
         test=("tests/ecomarket/test_ledger.py::test_a_commit_is_on_disk_before_it_returns"),
     ),
     Guard(
         promise="A commit to a file that was deleted is not taken for one.",
-        file="common/sqlite_ledger.py",
+        file="common/ledger/sqlite.py",
         text="self._require_file()  # It may",
         broken="pass  # It may",
         test=(
@@ -42,7 +42,7 @@ GUARDS = [
     ),
     Guard(
         promise="A handler cannot end the transaction of its batch.",
-        file="common/sqlite_ledger.py",
+        file="common/ledger/sqlite.py",
         text="self.db.set_authorizer(self._authorize_sql_action)",
         broken="pass",
         test=(
@@ -52,7 +52,7 @@ GUARDS = [
     ),
     Guard(
         promise="A batch that SQLite has undone is not taken for a committed one.",
-        file="common/sqlite_ledger.py",
+        file="common/ledger/sqlite.py",
         text="if self._in_batch and not self.db.in_transaction:",
         broken="if False:",
         test=(
@@ -62,7 +62,7 @@ GUARDS = [
     ),
     Guard(
         promise="A handler whose body never ran does not make its event done.",
-        file="common/sqlite_ledger.py",
+        file="common/ledger/sqlite.py",
         text="require_result(handler(event, self.db))",
         broken="handler(event, self.db)",
         test=(
@@ -71,7 +71,7 @@ GUARDS = [
     ),
     Guard(
         promise="Undoing one event undoes no other.",
-        file="common/sqlite_ledger.py",
+        file="common/ledger/sqlite.py",
         text=" and self._undoable[0] is event",
         broken="",
         test=(
@@ -81,7 +81,7 @@ GUARDS = [
     ),
     Guard(
         promise="A handler's COMMIT does not pass as the ledger's own.",
-        file="common/sqlite_ledger.py",
+        file="common/ledger/sqlite.py",
         text='"COMMIT /* kit */"',
         broken='"COMMIT"',
         test=(
@@ -91,7 +91,7 @@ GUARDS = [
     ),
     Guard(
         promise="A handler's error stops the consumer if the ledger's own file has failed.",
-        file="common/sqlite_ledger.py",
+        file="common/ledger/sqlite.py",
         text="reproduce_file_error(self.db, error, writes=True)",
         broken="None",
         test=(
@@ -101,7 +101,7 @@ GUARDS = [
     ),
     Guard(
         promise="A full disk stops the consumer also if SQLite has undone only one statement.",
-        file="common/_sqlite_errors.py",
+        file="common/ledger/sqlite_errors.py",
         text="4_000_000",
         broken="0",
         test=(
@@ -111,7 +111,7 @@ GUARDS = [
     ),
     Guard(
         promise="Only one worker of a consumer sends a follow-up.",
-        file="ecomarket/_follow_ups.py",
+        file="ecomarket/consuming/follow_ups.py",
         text=" BEGIN IMMEDIATE;",
         broken="",
         test=(

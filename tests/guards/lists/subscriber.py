@@ -5,7 +5,7 @@ from tests.guards.guard import Guard
 GUARDS = [
     Guard(
         promise="The ack after a confirmed copy covers no other failed event.",
-        file="common/_batch.py",
+        file="common/consuming/batch.py",
         text="keep_unacked=self._copies.originals.values())",
         broken="keep_unacked=[])",
         test=(
@@ -15,7 +15,7 @@ GUARDS = [
     ),
     Guard(
         promise="The ack of a batch covers no failed event of an earlier batch.",
-        file="common/_batch.py",
+        file="common/consuming/batch.py",
         text="[*self._copies.originals.values(), *failed]",
         broken="failed",
         test=(
@@ -25,7 +25,7 @@ GUARDS = [
     ),
     Guard(
         promise="The ack of a batch covers none of its own failed events.",
-        file="common/_batch.py",
+        file="common/consuming/batch.py",
         text="[*self._copies.originals.values(), *failed]",
         broken="self._copies.originals.values()",
         test=(
@@ -34,7 +34,7 @@ GUARDS = [
     ),
     Guard(
         promise="A tag of a closed channel is not acked on the next channel.",
-        file="common/_batch.py",
+        file="common/consuming/batch.py",
         text=" if delivery.channel is channel]",
         broken="]",
         test=(
@@ -44,7 +44,7 @@ GUARDS = [
     ),
     Guard(
         promise="A batch is committed before it is acked.",
-        file="common/_batch.py",
+        file="common/consuming/batch.py",
         text="            require_result(ledger.commit())\n",
         broken=(
             "            self._ack(done, keep_unacked=failed)\n            require_"
@@ -54,7 +54,7 @@ GUARDS = [
     ),
     Guard(
         promise="No batch is finished after a fatal error.",
-        file="common/_batch.py",
+        file="common/consuming/batch.py",
         text="        if self.fatal_error:\n            raise self.fatal_error\n",
         broken="",
         test=(
@@ -63,14 +63,14 @@ GUARDS = [
     ),
     Guard(
         promise="A copy is mandatory, so the broker returns it if its queue is gone.",
-        file="common/_copies.py",
+        file="common/consuming/copies.py",
         text="mandatory=True",
         broken="mandatory=False",
         test=("tests/common/test_acks.py::test_a_copy_whose_queue_was_deleted_is_published_again"),
     ),
     Guard(
         promise="An event whose copy is refused is not acked.",
-        file="common/_copies.py",
+        file="common/consuming/copies.py",
         text="if answer == ACK:",
         broken="if True:",
         test=(
@@ -80,7 +80,7 @@ GUARDS = [
     ),
     Guard(
         promise="An event that the broker will deliver again gets no copy.",
-        file="common/_copies.py",
+        file="common/consuming/copies.py",
         text=" or not delivery.channel.is_open",
         broken="",
         test=(
@@ -90,7 +90,7 @@ GUARDS = [
     ),
     Guard(
         promise="An event without a verb ends the loop before an ack can cover it.",
-        file="common/subscribing.py",
+        file="common/consuming/subscriber.py",
         text="if not delivery.state.is_settled:\n            self._batch.abort",
         broken="if False:\n            self._batch.abort",
         test=(
@@ -100,7 +100,7 @@ GUARDS = [
     ),
     Guard(
         promise="An event whose once() has raised is not acked as done.",
-        file="common/subscribing.py",
+        file="common/consuming/subscriber.py",
         text="if delivery.error is not None and state is State.FAILED:",
         broken="if False:",
         test=(
@@ -110,7 +110,7 @@ GUARDS = [
     ),
     Guard(
         promise="Work that was interrupted is not acked by a `finally` block.",
-        file="common/subscribing.py",
+        file="common/consuming/subscriber.py",
         text="if not state.outcome and _is_interrupted(self._earlier_error):",
         broken="if False:",
         test=(
@@ -119,14 +119,14 @@ GUARDS = [
     ),
     Guard(
         promise="A second verb makes no second copy.",
-        file="common/subscribing.py",
+        file="common/consuming/subscriber.py",
         text="        if delivery.state.is_settled:\n            return\n",
         broken="",
         test=("tests/common/test_calls.py::test_the_first_verb_holds"),
     ),
     Guard(
         promise="A retry after once() undoes the work, so that it is not skipped.",
-        file="common/subscribing.py",
+        file="common/consuming/subscriber.py",
         text="self._roll_back_event(delivery)",
         broken="pass",
         test=(
@@ -136,7 +136,7 @@ GUARDS = [
     ),
     Guard(
         promise="A failure after an ack without once() leaves the event at the broker.",
-        file="common/subscribing.py",
+        file="common/consuming/subscriber.py",
         text="(State.WORKING, State.TRUSTED)",
         broken="(State.WORKING,)",
         test=(
@@ -146,7 +146,7 @@ GUARDS = [
     ),
     Guard(
         promise="Without a ledger, each event is acked before the next one begins.",
-        file="common/subscribing.py",
+        file="common/consuming/subscriber.py",
         text=" or self.ledger is None or ",
         broken=" or ",
         test=(
@@ -156,7 +156,7 @@ GUARDS = [
     ),
     Guard(
         promise="A failure on a stream is not retried, which would reach all readers.",
-        file="common/subscribing.py",
+        file="common/consuming/subscriber.py",
         text="            delay_s = None\n",
         broken="",
         test=(
@@ -166,7 +166,7 @@ GUARDS = [
     ),
     Guard(
         promise="The end of the `with` block finishes the batch after a break.",
-        file="common/subscribing.py",
+        file="common/consuming/subscriber.py",
         text="elif self._batch.deliveries or self._copies.originals:",
         broken="elif False:",
         test=(
@@ -176,7 +176,7 @@ GUARDS = [
     ),
     Guard(
         promise="A consumer of the kit does not ack another's dead letter away.",
-        file="common/subscribing.py",
+        file="common/consuming/subscriber.py",
         text="if found := self._receiver.foreign_dead_letter:",
         broken="if False:",
         test=(

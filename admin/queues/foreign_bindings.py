@@ -1,0 +1,69 @@
+"""Other programs' bindings to the kit's exchange. The kit must not delete them."""
+
+from contextlib import suppress
+
+from pika.exceptions import ChannelClosedByBroker
+
+from terminal import console
+from admin.queues.inspection import API_ERRORS, ask
+from common import exchange
+from common.connection import Connection
+from terminal.config import KitError, Settings
+from terminal.management import ManagementClient, segment
+from terminal.urls import BrokerUrl
+
+PRECONDITION_FAILED = 406
+
+
+def bound_to_exchange(settings: Settings) -> list[str]:
+    """Return the other programs' queues and exchanges that have a binding with the kit's exchange.
+
+    Only the management API knows them. Without it the list is empty, which proves nothing."""
+    for url in settings.urls:
+        client = ManagementClient.for_settings(settings, url)
+        with suppress(*API_ERRORS):
+            names = set()
+            for binding in client.request("GET", f"bindings/{segment(BrokerUrl(url).vhost)}"):
+                target = binding["destination"]
+                is_queue = binding["destination_type"] == "queue"
+                if binding["source"] == settings.exchange:
+                    if not (is_queue and target in settings.queues):
+                        names.add(target)
+                elif target == settings.exchange and not is_queue:
+                    names.add(binding["source"])
+            return sorted(map(console.clean, names))
+    return []
+
+
+def must_replace_exchange(connection: Connection, settings: Settings) -> bool:
+    """Return whether the exchange exists with another type or durability than the kit's.
+
+    Raises KitError if it does, and others are known to use it."""
+    name = settings.exchange
+    answer = ask(connection, lambda channel: channel.exchange_declare(name, passive=True))
+    if isinstance(answer, ChannelClosedByBroker):
+        return False
+    kind = settings.exchange_type
+    answer = ask(connection, lambda channel: exchange.declare_exchange(channel, name, kind))
+    differs = getattr(answer, "reply_code", 0) == PRECONDITION_FAILED
+    if differs and (others := bound_to_exchange(settings)):
+        raise KitError(f"No se borra nada. {_describe_exchange_in_use(name, ', '.join(others))}")
+    return differs
+
+
+def delete_unused_exchange(connection: Connection, settings: Settings) -> None:
+    """Raises KitError if anything is bound to the exchange."""
+    try:
+        connection.channel().exchange_delete(settings.exchange, if_unused=True)
+    except ChannelClosedByBroker as refusal:
+        if refusal.reply_code != PRECONDITION_FAILED:
+            raise
+        in_use = _describe_exchange_in_use(settings.exchange, "colas de otros programas")
+        raise KitError(f"Las colas del kit están borradas. {in_use}") from None
+
+
+def _describe_exchange_in_use(name: str, others: str) -> str:
+    return (
+        f"El exchange {name} no es como el del kit, y tiene enlaces con {others}: usa otro vhost o,"
+        " si nadie los necesita, quítalos en la página de gestión y repite el comando."
+    )

@@ -1,0 +1,1 @@
+"""What the helpers need of pika, of threads and of the system. No lesson is in here."""

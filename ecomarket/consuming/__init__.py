@@ -1,0 +1,1 @@
+"""What the Consumer of ecomarket/consumer.py does besides consuming."""

@@ -1,0 +1,1 @@
+"""The Spanish sentences for what goes wrong, and for what common/ logs."""
