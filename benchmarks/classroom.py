@@ -20,8 +20,8 @@ sys.path.insert(0, str(Path(__file__).resolve().parent.parent))
 
 from terminal import cli, config, console
 from common import exchange
-from common.connection import parameters
 from common.exchange import EXCHANGE
+from common.plumbing.parameters import parameters
 from ecomarket import CONSUMERS
 from ecomarket.events import encode, user_created
 from terminal.broker.class_vhost import ephemeral_queue

@@ -20,7 +20,7 @@ sys.path.insert(0, str(Path(__file__).resolve().parent.parent))
 
 from terminal import cli, console
 from common import Settings, connect, exchange
-from common.connection import Connection
+from common.plumbing.channels import Connection
 from terminal.broker.safe_deletion import delete_queues
 from tools.brokers.discovery import stop_it_on_signals
 from tools.brokers.node import Node, new_node

@@ -16,8 +16,9 @@ from benchmarks import report
 from benchmarks.others import HERE
 from benchmarks.rig import QUEUE, TIMEOUT_S, Bench, BenchError, Race, peak_mb, wait_until
 from common.exchange import DEAD_LETTER_QUEUE
+from common.history import now
 from common.publishing.channel import WINDOW, ConfirmedChannel
-from common.retry import failed_copy, now
+from common.retry import failed_copy
 from ecomarket.events import encode, properties, user_created
 from ecomarket.simulation import SimulatedFailure
 

@@ -12,7 +12,7 @@ from typing import Any
 from urllib.parse import urlsplit
 
 from terminal import console
-from common import OutboxSender, exchange, retry
+from common import OutboxSender, exchange, history
 from common.consuming import crash_loop
 from common.consuming.delivery import Delivery, State
 from common.consuming.subscriber import Subscriber
@@ -217,13 +217,13 @@ class Consumer(Subscriber):
         if found.consumer == self.name and not is_of_copy:
             return  # It is this consumer's own, from before its queue was renamed.
         prepare_copy(found.body, found.properties)
-        properties = retry.copied_properties(
-            found.properties, retry.returned_headers(found.headers)
+        properties = history.copied_properties(
+            found.properties, history.returned_headers(found.headers)
         )
         delivery.copy = self.settings.dead_letter_queue, properties
         delivery.line = f"no es para este consumidor → {self.settings.dead_letter_queue}"
         delivery.why = (
-            f"Es un mensaje fallido de {retry.cut(found.source_queue)}, y vuelve con su historial:"
+            f"Es un mensaje fallido de {history.cut(found.source_queue)}, y vuelve con su historial:"
             " reenvíalo con python dead_letter_consumer.py --replay."
         )
         self._add_to_batch(delivery, State.DEAD)

@@ -7,10 +7,10 @@ from functools import cached_property
 from typing import cast
 
 from common import dead_letters
-from common.connection import Connection
 from common.errors import ConfigError
 from common.exchange import DEAD_LETTER_QUEUE, retry_delay_s
-from common.retry import cut, journey_of, kept_headers
+from common.history import cut, journey_of, kept_headers
+from common.plumbing.channels import Connection
 from common.settings import Settings
 from ecomarket import CONSUMERS
 from ecomarket.events import Event, MalformedEvent, decode, id_of, prepare_copy

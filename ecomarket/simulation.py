@@ -12,7 +12,7 @@ from itertools import cycle
 
 from terminal import console
 from common.errors import PermanentError
-from common.retry import attempt_of, replays_of
+from common.history import attempt_of, replays_of
 
 HEADER = "x-simulate"
 NAMES = "Ana", "Eva", "Leo", "Luz", "Noa", "Pol", "Sol", "Teo"

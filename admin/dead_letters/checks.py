@@ -9,8 +9,9 @@ from pika.exceptions import ChannelClosedByBroker
 from terminal import cli, console
 from admin.dead_letters import safe_reading
 from admin.queues.status import depth
-from common.connection import Connection, connect
+from common.connection import connect
 from common.exchange import Queue, dead_letter_arguments, declare_queue
+from common.plumbing.channels import Connection
 from common.settings import Settings
 from ecomarket import CONSUMERS
 from ecomarket.dead_letters import NoDeadLetterQueue

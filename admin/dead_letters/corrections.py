@@ -15,7 +15,7 @@ from admin.dead_letters import _exact_json, export, safe_reading
 from admin.dead_letters._body_edits import build_control_values
 from admin.dead_letters._json_objects import BadLine
 from admin.dead_letters.lines import Key, Line, Lines
-from common.retry import EDITED, now
+from common.history import EDITED, now
 from ecomarket.dead_letters import DeadLetter
 from ecomarket.formats.cloudevents import attributes_in
 from ecomarket.formats.fields import MalformedEvent, shown

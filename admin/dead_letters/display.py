@@ -5,7 +5,7 @@ import json
 from datetime import date, datetime, timezone
 
 from terminal import console
-from common.retry import EDITED, journey_of, kept_headers
+from common.history import EDITED, journey_of, kept_headers
 from ecomarket.dead_letters import DeadLetter
 
 SHOWN = 2000  # characters of a body or of headers, with --full

@@ -14,8 +14,9 @@ from typing import Any
 from terminal import console
 from admin.queues.inspection import API_ERRORS
 from admin.queues.policies import policy_settings
-from common.connection import Connection, connect
+from common.connection import connect
 from common.exchange import DEAD_LETTER_DELIVERY_LIMIT, Queue, dead_letter_arguments
+from common.plumbing.channels import Connection
 from common.settings import Settings as BaseSettings
 from ecomarket.dead_letters import DeadLetters
 from terminal.config import ConfigError, KitError, Settings

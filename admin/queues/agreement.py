@@ -12,7 +12,7 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 
 from admin.queues import status
-from common.connection import Connection
+from common.plumbing.channels import Connection
 from terminal.broker.safe_deletion import delete_queues
 
 Agreement = Counter[Any]  # the things that a question names, and how many of each

@@ -12,7 +12,8 @@ from admin.queues.inspection import named_keys
 from admin.queues.queue_statistics import Management
 from admin.queues.status import Found
 from common import exchange
-from common.connection import Connection, connect
+from common.connection import connect
+from common.plumbing.channels import Connection
 from terminal.broker.greeting import require_quorum_queues
 from terminal.config import TOPOLOGY_FILE, KitError, Settings
 from terminal.config.url_parts import NAME_BYTES

@@ -7,7 +7,7 @@ from pika.exceptions import ChannelClosedByBroker
 from terminal import console
 from admin.queues.inspection import API_ERRORS, ask
 from common import exchange
-from common.connection import Connection
+from common.plumbing.channels import Connection
 from terminal.config import KitError, Settings
 from terminal.management import ManagementClient, segment
 from terminal.urls import BrokerUrl

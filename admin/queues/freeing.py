@@ -17,7 +17,8 @@ from admin.queues.deletion import delete_queues
 from admin.queues.inspection import API_ERRORS
 from admin.queues.queue_statistics import Management
 from admin.queues.status import Found
-from common.connection import Connection, connect
+from common.connection import connect
+from common.plumbing.channels import Connection
 from terminal.config import KitError, Settings
 from terminal.management import ManagementClient, segment
 from terminal.ownership import Probe

@@ -18,7 +18,7 @@ from admin.queues import other_queues, policies, transit
 from admin.queues.findings import FAILED, NOT_CHECKED, WARNING, Finding
 from admin.queues.policies import policy_settings
 from common import exchange
-from common.connection import Channel, Connection
+from common.plumbing.channels import Channel, Connection
 from terminal.config import Settings
 from terminal.management import ManagementClient, segment
 from terminal.ownership import Declaration, Probe, main_queue

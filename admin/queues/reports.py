@@ -7,7 +7,8 @@ from admin.queues import diagrams, findings, status, transit
 from admin.queues.flow_view import Flow
 from admin.queues.queue_statistics import Management
 from admin.refresh_loop import keep_looking
-from common.connection import Connection, connect
+from common.connection import connect
+from common.plumbing.channels import Connection
 from terminal.config import Settings
 
 

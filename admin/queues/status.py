@@ -11,7 +11,7 @@ from admin.queues.findings import Finding
 from admin.queues.inspection import Inspection, ask
 from admin.queues.queue_statistics import Management
 from common import exchange
-from common.connection import Connection
+from common.plumbing.channels import Connection
 from ecomarket import CONSUMERS
 from ecomarket.state.sqlite_uri import sqlite_uri
 from terminal.config import EXCHANGE, Settings

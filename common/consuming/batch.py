@@ -6,8 +6,9 @@ from collections.abc import Callable, Iterable
 from contextlib import suppress
 from typing import NoReturn
 
-from ..connection import LOST, Broker
+from ..connection import Broker
 from ..errors import FatalError, MessageRefused, require_result
+from ..plumbing.refusals import LOST
 from .copies import Copies
 from .delivery import Delivery, Ledger
 

@@ -9,10 +9,10 @@ Other events are delivered and handled until that count is reached.
 import logging
 import time
 
+from ..history import fit_into_frame
 from ..plumbing.pika_patches import frame_bytes
 from ..publishing.channel import ConfirmedChannel
 from ..publishing.message import ACK, NACK, RETURN, TIMEOUT, Message
-from ..retry import fit_into_frame
 from .delivery import Delivery
 
 SLOW_CONFIRM_S = 2  # a copy that has no confirm after this time is overdue, and that is logged

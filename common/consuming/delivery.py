@@ -7,8 +7,8 @@ from typing import Any, Protocol
 
 import pika
 
-from ..connection import Channel
 from ..errors import PermanentError
+from ..plumbing.channels import Channel
 
 
 class Ledger(Protocol):

@@ -12,10 +12,12 @@ from typing import Any
 
 import pika
 
-from .. import exchange, retry
-from ..connection import LOST, Broker, Channel, Connection
+from .. import exchange, history
+from ..connection import Broker
 from ..dead_letters import DeadLetter
 from ..errors import ChannelLost, require_result
+from ..plumbing.channels import Channel, Connection
+from ..plumbing.refusals import LOST
 from ..plumbing.traffic import TrafficMonitor
 from ..plumbing.waiting import Inbox, InterruptibleEvent, in_background
 from ..settings import Settings
@@ -186,12 +188,12 @@ class Receiver:
         if properties.headers:  # they may hold the history of earlier attempts
             if not method.exchange:  # through an exchange, its own consumer gets a copy too
                 self.foreign_dead_letter = self._parse_other_queue_dead_letter(properties, body)
-            properties.headers = retry.headers_on_arrival(
+            properties.headers = history.headers_on_arrival(
                 properties.headers, self._settings.dead_letter_queue, self.queue
             )
-            attempt = retry.attempt_of(properties.headers)
+            attempt = history.attempt_of(properties.headers)
             if not method.exchange:  # a retry or a replay, whose routing key is the queue's name
-                routing_key = retry.routing_key_of(properties.headers, routing_key)
+                routing_key = history.routing_key_of(properties.headers, routing_key)
         event_id = str(properties.message_id or "")
         tag = method.delivery_tag
         delivery = Delivery(channel, tag, method.redelivered, properties, body, event_id, attempt)
@@ -210,7 +212,7 @@ class Receiver:
             # x-death does not say where a message went, but these queues send theirs there.
             case {"x-death": [{"queue": died_in}, *_]} if died_in in self._settings.queues:
                 return found
-        journey = retry.journey_of(found.headers)
+        journey = history.journey_of(found.headers)
         return found if journey and journey[-1]["to"] == dead_letter_queue else None
 
     def raise_if_channel_closed(self) -> None:

@@ -31,8 +31,7 @@ from typing import Any, NoReturn, TypeVar
 
 import pika
 
-from .. import retry
-from ..connection import LOST, Channel, unavailable
+from .. import history, retry
 from ..dead_letters import DeadLetter
 from ..errors import (
     ConfigError,
@@ -42,8 +41,10 @@ from ..errors import (
     is_debugger_quit,
     require_result,
 )
+from ..plumbing.channels import Channel
 from ..plumbing.locations import deepest_user_frame, format_frame_location
 from ..plumbing.process import call_after_fork, stop_on_signals
+from ..plumbing.refusals import LOST, unavailable
 from ..plumbing.waiting import POLL_S
 from ..publishing.channel import ConfirmedChannel
 from ..publishing.confirms import CONFIRM_TIMEOUT_S
@@ -496,7 +497,7 @@ class Subscriber:
             self._batch.abort(error)
         delays = self.settings.delays_of(self._receiver.queue)
         delay_s = retry.next_delay_s(error, delivery.attempt, delays)
-        if delay_s is not None and retry.STREAM_OFFSET in (delivery.properties.headers or ()):
+        if delay_s is not None and history.STREAM_OFFSET in (delivery.properties.headers or ()):
             delay_s = None
             log.warning(
                 "%s is a stream: a retry would reach all of its readers",
@@ -542,7 +543,7 @@ class Subscriber:
             delay_s,
             consumer=self.name,
             source_queue=self._receiver.queue,
-            failed_at=retry.now(),
+            failed_at=history.now(),
             routing_key=delivery.routing_key,
             dead_letter_queue=self.settings.dead_letter_queue,
             error_location=self._error_location(error),
@@ -550,7 +551,7 @@ class Subscriber:
         delivery.copy = queue, properties
         delivery.event_id = delivery.event_id or str(properties.message_id)
         delivery.error = error
-        delivery.why = f"{type(error).__name__}: {retry.cut(str(error))}"
+        delivery.why = f"{type(error).__name__}: {history.cut(str(error))}"
         self._add_to_batch(delivery, State.DEAD if delay_s is None else State.RETRIED)
 
     def _error_location(self, error: Exception) -> str:
@@ -750,7 +751,7 @@ def _is_interrupted(earlier_error: BaseException | None) -> bool:
 
 def _new_error(delivery: Delivery) -> Exception | None:
     """Return the delivery's error, unless its last attempt raised the same in the same line."""
-    if delivery.copy and retry.fails_alike(delivery.properties.headers, delivery.copy[1].headers):
+    if delivery.copy and history.fails_alike(delivery.properties.headers, delivery.copy[1].headers):
         return None
     return delivery.error
 

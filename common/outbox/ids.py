@@ -10,7 +10,7 @@ import logging
 from collections import deque
 from typing import Any, NamedTuple
 
-from ..retry import cut
+from ..history import cut
 from .rows import MAX_NAME_BYTES, Row
 
 # A table starts again at its lowest ids, or after its highest row, so both ends are remembered.

@@ -24,8 +24,9 @@ from typing import Any, Protocol
 import pika
 
 from .. import exchange
-from ..connection import Broker, Channel
+from ..connection import Broker
 from ..errors import BrokerRefuses, NotConfirmed
+from ..plumbing.channels import Channel
 from ..plumbing.process import call_after_fork
 from ..plumbing.waiting import POLL_S, InterruptibleEvent, in_background, never
 from ..settings import Settings

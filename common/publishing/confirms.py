@@ -20,9 +20,11 @@ from typing import Any
 import pika
 from pika.spec import Basic
 
-from ..connection import LOST, Broker, Channel, Connection
+from ..connection import Broker
 from ..errors import BrokerRefuses, ChannelLost, require_result
+from ..plumbing.channels import Channel, Connection
 from ..plumbing.pika_patches import inner_channel
+from ..plumbing.refusals import LOST
 from ..plumbing.traffic import TrafficMonitor
 from ..plumbing.waiting import POLL_S, breakable
 from ..settings import Settings

@@ -15,8 +15,8 @@ from typing import Any
 
 import pika
 
+from ..history import without_history
 from ..plumbing.waiting import InterruptibleEvent
-from ..retry import without_history
 
 ACK = "ack"
 """The answer to a message that is in every queue that it was routed to."""

@@ -2,7 +2,7 @@
 
 from datetime import datetime, timedelta, timezone
 
-from common.retry import now
+from common.history import now
 
 _EPOCH = datetime(1970, 1, 1, tzinfo=timezone.utc)
 # A larger timestamp is in milliseconds, as from JavaScript's Date.now(). In seconds, it would be

@@ -7,7 +7,7 @@ be skipped either, because `tipo: "premium"` may describe a new user. A person h
 import re
 from collections.abc import Iterator
 
-from common.retry import without_history
+from common.history import without_history
 from ecomarket.formats.fields import USER_CREATED, MalformedEvent, canonical_type, plain_type, shown
 
 # All patterns are for text without capitals and separators.

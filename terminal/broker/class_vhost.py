@@ -10,9 +10,10 @@ from urllib.parse import quote
 
 from pika.exceptions import ChannelClosedByBroker
 
-from common.connection import Connection, connect
+from common.connection import connect
 from common.errors import BrokerRefuses
 from common.exchange import EXCHANGE
+from common.plumbing.channels import Connection
 from terminal.config import CLASS_VHOST, TEACHER, ConfigError, Settings, is_of_class
 from terminal.urls import BrokerUrl
 

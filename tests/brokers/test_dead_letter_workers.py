@@ -8,7 +8,8 @@ from contextlib import suppress
 import pytest
 
 from common import exchange
-from common.connection import LOST, open_connection
+from common.connection import open_connection
+from common.plumbing.refusals import LOST
 from terminal.broker.safe_deletion import delete_queues, delete_vhost
 from terminal.urls import BrokerUrl
 from tests.support.kit import Kit, own_vhost

@@ -5,7 +5,7 @@ from pika.exceptions import ChannelClosedByBroker
 
 from terminal import config
 from common import exchange
-from common.connection import refusal
+from common.plumbing.refusals import refusal
 from terminal.sentences import problems
 from tests.support.kit import ADDED, added_queues
 

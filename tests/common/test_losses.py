@@ -11,7 +11,7 @@ from common import (
     Settings,
     connect,
     exchange,
-    retry,
+    history,
 )
 from tests.support.fault_proxy import Proxy
 from tests.support.orders import billed, through
@@ -44,7 +44,7 @@ def test_classic_queues_are_declared_durable(kit):
 
 def test_a_replay_leaves_x_death_behind():
     """RabbitMQ 3.10 can drop a message that has it, as a dead-letter cycle."""
-    assert "x-death" not in retry.replay_headers({"x-death": [{"queue": "billing_queue"}]})
+    assert "x-death" not in history.replay_headers({"x-death": [{"queue": "billing_queue"}]})
 
 
 def test_a_handlers_commit_is_refused_also_after_the_ledger_has_committed(tmp_path):

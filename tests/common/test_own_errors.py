@@ -19,7 +19,6 @@ from common import (
     Subscriber,
     connect,
 )
-from common.connection import refusal
 from common.errors import is_debugger_quit
 from common.exchange import declare
 from common.ledger import sqlite
@@ -27,6 +26,7 @@ from common.ledger.sqlite_errors import reproduce_file_error
 from common.plumbing import traffic
 from common.plumbing.locations import is_application_error
 from common.plumbing.pika_patches import socket_of
+from common.plumbing.refusals import refusal
 from tests.support.paths import ROOT
 
 QUEUE = "billing_queue"

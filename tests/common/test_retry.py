@@ -5,7 +5,7 @@ from datetime import datetime, timezone
 import pika
 import pytest
 
-from common import retry
+from common import history, retry
 from common.errors import PermanentError
 from ecomarket.events import MalformedEvent
 from tests.support.kit import failed_headers
@@ -31,18 +31,18 @@ def test_a_permanent_failure_is_dead_lettered_at_once(error):
     "value", ["many", "2", b"2", 2.0, float("nan"), True, None, 0, -1, [], {}, [2]]
 )
 def test_an_invalid_attempt_header_means_the_first_attempt(value):
-    assert retry.attempt_of({"x-attempt": value}) == 1
-    assert retry.replays_of({"x-replays": value}) == 0
+    assert history.attempt_of({"x-attempt": value}) == 1
+    assert history.replays_of({"x-replays": value}) == 0
 
 
 def test_missing_headers_mean_the_first_attempt_and_no_replay():
     for headers in (None, {}):
         assert (
-            retry.attempt_of(headers),
-            retry.replays_of(headers),
-            retry.journey_of(headers),
+            history.attempt_of(headers),
+            history.replays_of(headers),
+            history.journey_of(headers),
         ) == (1, 0, [])
-    assert retry.attempt_of({"x-attempt": 3}) == 3
+    assert history.attempt_of({"x-attempt": 3}) == 3
 
 
 @pytest.mark.parametrize(
@@ -50,7 +50,7 @@ def test_missing_headers_mean_the_first_attempt_and_no_replay():
     ["x", 1, None, {}, [1, "a", None, {}, {"failed_at": 1, "to": "q"}, {"failed_at": FIRST}]],
 )
 def test_an_invalid_history_is_ignored(journey):
-    assert retry.journey_of({"x-journey": journey}) == []
+    assert history.journey_of({"x-journey": journey}) == []
 
 
 def failed(headers, error=NO_NETWORK, delay=5.0, at=FIRST):
@@ -110,13 +110,13 @@ PUBLISHERS = {
 def test_the_headers_of_the_publisher_travel_with_copies_and_replays():
     copy = failed(PUBLISHERS)
     assert copy == failed(None) | PUBLISHERS
-    assert retry.replay_headers(copy) == PUBLISHERS | {"x-attempt": 1, "x-replays": 1}
+    assert history.replay_headers(copy) == PUBLISHERS | {"x-attempt": 1, "x-replays": 1}
 
 
 def test_a_replay_resets_the_attempt_and_increments_the_replays():
-    once = retry.replay_headers(failed(failed(None), delay=None))
+    once = history.replay_headers(failed(failed(None), delay=None))
     assert once == {"x-attempt": 1, "x-replays": 1}
-    assert retry.replay_headers(once)["x-replays"] == 2
+    assert history.replay_headers(once)["x-replays"] == 2
     assert failed(once)["x-replays"] == 1
 
 
@@ -142,7 +142,7 @@ def test_a_replay_resets_the_attempt_and_increments_the_replays():
 def test_a_header_on_which_the_broker_would_act_again_stays_behind(name):
     for value in ("x", ["x"], {"deep": [1.5, None]}):
         assert failed({name: value}) == failed(None)
-        assert retry.replay_headers({name: value}) == retry.replay_headers(None)
+        assert history.replay_headers({name: value}) == history.replay_headers(None)
 
 
 @pytest.mark.parametrize(
@@ -156,10 +156,10 @@ def test_a_value_that_pika_cannot_write_is_left_out_and_the_others_stay(value):
 def test_a_dead_letter_that_was_moved_to_its_queue_as_it_was_starts_again():
     """The management page moves messages with all their headers."""
     dead = failed(failed({"tenant": "b"}), delay=None, at=SECOND)
-    assert retry.attempt_of(dead) == 2
-    assert retry.headers_on_arrival(dead) == {"tenant": "b", "x-attempt": 1, "x-replays": 1}
-    for waiting in (failed(None), retry.replay_headers(dead), {"x-journey": "lejos"}, {}):
-        assert retry.headers_on_arrival(waiting) == waiting
+    assert history.attempt_of(dead) == 2
+    assert history.headers_on_arrival(dead) == {"tenant": "b", "x-attempt": 1, "x-replays": 1}
+    for waiting in (failed(None), history.replay_headers(dead), {"x-journey": "lejos"}, {}):
+        assert history.headers_on_arrival(waiting) == waiting
 
 
 def size(headers: dict) -> int:
@@ -177,8 +177,8 @@ def test_headers_always_fit_into_one_frame():
         "cloudEvents:id": "A-1",
         "x-simulate": INSTRUCTION,
     }
-    for headers in (failed(hostile | many), retry.replay_headers(hostile | many)):
-        assert retry.KEPT_BYTES - 2000 < size(headers) < retry.KEPT_BYTES + 20_000
+    for headers in (failed(hostile | many), history.replay_headers(hostile | many)):
+        assert history.KEPT_BYTES - 2000 < size(headers) < history.KEPT_BYTES + 20_000
         assert {"h0", "last", "cloudEvents:id", "x-simulate"} < headers.keys()
         assert "huge" not in headers
 
@@ -199,7 +199,7 @@ def test_a_copy_is_persistent_and_keeps_what_says_what_it_is_but_not_what_acts()
         priority=5,
         headers={"x": 1},
     )
-    assert retry.copied_properties(original, {"y": 2}) == pika.BasicProperties(
+    assert history.copied_properties(original, {"y": 2}) == pika.BasicProperties(
         content_type="a/b",
         content_encoding="c",
         message_id="7",
@@ -216,7 +216,7 @@ def test_a_copy_is_persistent_and_keeps_what_says_what_it_is_but_not_what_acts()
 
 def test_a_copy_of_a_message_without_an_id_gets_one():
     copies = [
-        retry.copied_properties(pika.BasicProperties(message_id=given), {}).message_id
+        history.copied_properties(pika.BasicProperties(message_id=given), {}).message_id
         for given in (None, "")
     ]
     assert all(copies) and len(set(copies)) == 2
@@ -226,10 +226,10 @@ def test_a_copy_of_a_message_without_an_id_gets_one():
     "text", ["x" * 5000, "ñ" * 5000, "🎉" * 5000, "a" + "🎉" * 5000, "\ud800" * 5000]
 )
 def test_an_error_message_is_cut_to_one_kilobyte_of_whole_characters(text):
-    cut = retry.cut(text)
+    cut = history.cut(text)
     assert 1020 <= len(cut.encode()) <= 1024
     assert "\ufffd" not in cut
 
 
 def test_a_short_error_message_is_kept():
-    assert retry.cut("falló: ñandú 🎉") == "falló: ñandú 🎉"
+    assert history.cut("falló: ñandú 🎉") == "falló: ñandú 🎉"

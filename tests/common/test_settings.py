@@ -9,11 +9,13 @@ import pika
 import pytest
 
 from common import exchange
-from common.connection import HEARTBEAT_S, connect, open_connection, parameters, refusal
+from common.connection import connect, open_connection
 from common.consuming.subscriber import Subscriber
 from common.dead_letters import DeadLetters
 from common.errors import BrokerRefuses, ConfigError, FatalError, NotConfirmed
 from common.plumbing import urls as urls
+from common.plumbing.parameters import HEARTBEAT_S, parameters
+from common.plumbing.refusals import refusal
 from common.publishing.channel import ConfirmedChannel
 from common.settings import Settings
 from tests.support.orders import ids_in, publish_orders

@@ -12,7 +12,7 @@ from http.client import HTTPConnection
 import pytest
 
 from common import ConfirmedChannel, NotConfirmed, Settings, Subscriber
-from common.connection import HEARTBEAT_S
+from common.plumbing.parameters import HEARTBEAT_S
 from tests.support.examples import COMMANDS, EXAMPLES, private_postgres, require, taken
 from tests.support.orders import MemoryLedger, billed, ids_in, publish_orders, start
 from tests.support.waiting import WAIT_S, wait_until

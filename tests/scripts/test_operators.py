@@ -7,8 +7,8 @@ from socketserver import TCPServer
 import pytest
 from pika.exceptions import ConnectionClosedByBroker
 
-from common.connection import refusal
 from common.consuming import subscriber
+from common.plumbing.refusals import refusal
 from terminal.broker.greeting import read_greeting
 from terminal.management import ManagementClient
 from terminal.sentences.problems import describe

@@ -9,7 +9,8 @@ import pika
 import pytest
 
 from terminal import cli
-from common import connection, exchange
+from common import exchange
+from common.plumbing import parameters
 from tests.support.kit import ADDED, added_queues
 from tests.support.waiting import wait_until
 
@@ -384,11 +385,11 @@ def test_what_is_published_while_reset_asks_is_not_deleted_without_force(kit, mo
 def test_a_question_may_stand_for_longer_than_the_heartbeat(kit, monkeypatch, command):
     kit.call_ok(SETUP)
     fill(kit, "dead_letter_queue", 1)
-    monkeypatch.setattr(connection, "HEARTBEAT_S", 1)
+    monkeypatch.setattr(parameters, "HEARTBEAT_S", 1)
 
     def think_and_say_yes(_) -> bool:
         time.sleep(3)  # the broker closes a connection that is silent for two heartbeats
-        monkeypatch.setattr(connection, "HEARTBEAT_S", 10)  # for what comes after the question
+        monkeypatch.setattr(parameters, "HEARTBEAT_S", 10)  # for what comes after the question
         return True
     monkeypatch.setattr(cli, "confirm", think_and_say_yes)
     kit.call_ok(*command)

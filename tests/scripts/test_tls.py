@@ -6,8 +6,9 @@ from urllib.parse import quote
 
 import pytest
 
-from common.connection import connect, refusal
+from common.connection import connect
 from common.errors import BrokerRefuses
+from common.plumbing.refusals import refusal
 from common.settings import Settings
 from terminal.broker.greeting import speaks_tls
 from terminal.sentences.problems import sentence

@@ -10,7 +10,7 @@ import pytest
 from pika import exceptions
 
 from terminal import config
-from common.connection import refusal, unavailable
+from common.plumbing.refusals import refusal, unavailable
 from terminal.sentences.problems import sentence
 from tests.support.certificates import certificates
 from tests.support.kit import Kit

@@ -17,8 +17,9 @@ from admin.queues import status
 from admin.queues.inspection import RESOURCE_LOCKED, ask
 from admin.queues.queue_statistics import Management
 from common import exchange
-from common.connection import Connection, connect
+from common.connection import connect
 from common.exchange import DEAD_LETTER_QUEUE
+from common.plumbing.channels import Connection
 from ecomarket import simulation
 from terminal.broker.safe_deletion import delete_queues
 from terminal.cli import EXIT_NO_BROKER

@@ -12,8 +12,10 @@ from pika.spec import Connection as Alarm
 from admin.queues.findings import FAILED, NOT_CHECKED, OK, WARNING, Finding
 from admin.queues.inspection import ACCESS_REFUSED, API_ERRORS, NOT_FOUND, Inspection, ask
 from common import exchange
-from common.connection import CLOSE_TIMEOUT_S, LOST, Connection, connect, open_connection
+from common.connection import CLOSE_TIMEOUT_S, connect, open_connection
+from common.plumbing.channels import Connection
 from common.plumbing.pika_patches import closing_reason
+from common.plumbing.refusals import LOST
 from common.plumbing.waiting import breakable
 from terminal.broker.class_vhost import at_home, in_class
 from terminal.broker.safe_deletion import delete_queues

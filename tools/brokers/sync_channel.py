@@ -9,7 +9,7 @@ import pika
 from pika.exceptions import AMQPChannelError, AMQPError, ChannelWrongStateError
 from pika.spec import Basic
 
-from common.connection import prepare_pika
+from common.plumbing.parameters import prepare_pika
 
 CLOSE_TIMEOUT_S = 10
 DECLARE_TIMEOUT_S = 60  # on a busy machine, a new quorum queue can take longer than pika's 10 s

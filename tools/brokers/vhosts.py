@@ -19,7 +19,8 @@ from admin.queues import status
 from admin.queues.foreign_bindings import bound_to_exchange
 from admin.queues.inspection import API_ERRORS
 from common import exchange
-from common.connection import Connection, connect
+from common.connection import connect
+from common.plumbing.channels import Connection
 from terminal.broker.class_vhost import is_given_by_a_class, refuse_in_class
 from terminal.config import EXCHANGE, ConfigError, KitError, Settings
 from terminal.management import ALL_PERMISSIONS, ManagementClient, segment

@@ -86,8 +86,9 @@ def log_in(settings: config.Settings, url: str) -> None:
 
     Raises ConfigError, BrokerUnavailable or BrokerUnreachable.
     """
-    from common.connection import LOST, open_connection, refusal
+    from common.connection import open_connection
     from common.errors import BrokerUnavailable
+    from common.plumbing.refusals import LOST, refusal
     from terminal.sentences import problems
 
     try:

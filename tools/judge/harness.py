@@ -18,7 +18,7 @@ from pika.spec import RESOURCE_LOCKED
 
 from terminal import config, console
 from common import exchange
-from common.connection import parameters
+from common.plumbing.parameters import parameters
 from ecomarket import events
 from tools.brokers.sync_channel import Refused, SyncChannel
 from tools.judge import address, submission

@@ -17,7 +17,7 @@ from pika.exceptions import AMQPError
 from pika.spec import Basic
 
 from common import exchange
-from common.connection import parameters
+from common.plumbing.parameters import parameters
 from ecomarket import CONSUMERS
 from terminal.broker.safe_deletion import delete_queues
 from terminal.management import ALL_PERMISSIONS, ManagementClient

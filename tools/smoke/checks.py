@@ -11,8 +11,10 @@ from typing import TypeVar
 from admin.queues import inspection, policies
 from admin.queues.findings import FAILED, NOT_CHECKED, OK, WARNING, Finding
 from admin.queues.inspection import API_ERRORS, Inspection
-from common.connection import LOST, Connection, open_connection
+from common.connection import open_connection
 from common.errors import FatalError, NotConfirmed
+from common.plumbing.channels import Connection
+from common.plumbing.refusals import LOST
 from common.plumbing.waiting import breakable, in_background, never
 from terminal.broker.class_vhost import in_class
 from terminal.broker.greeting import Greeting, read_greeting

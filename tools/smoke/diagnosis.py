@@ -8,8 +8,8 @@ from typing import Any
 
 from admin.queues.findings import FAILED, NOT_CHECKED, Finding
 from common import RETURN
-from common.connection import refusal
 from common.errors import BrokerRefuses, MessageRefused, NotConfirmed, root_cause
+from common.plumbing.refusals import refusal
 from terminal.broker.greeting import Greeting
 from terminal.sentences import problems
 from tools.brokers.readiness import diagnose_alarm

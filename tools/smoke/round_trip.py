@@ -14,12 +14,12 @@ from dataclasses import replace
 from pika.exceptions import ChannelClosedByBroker
 
 from common import exchange
-from common.connection import Channel, Connection
 from common.consuming.delivery import Delivery
 from common.consuming.subscriber import Subscriber
 from common.dead_letters import DeadLetters
+from common.history import replays_of
+from common.plumbing.channels import Channel, Connection
 from common.publishing.channel import ConfirmedChannel
-from common.retry import replays_of
 from common.settings import Settings
 from terminal.broker.safe_deletion import delete_queues
 from tools.smoke.diagnosis import (

@@ -1,6 +1,6 @@
 """Track deliveries, and the acknowledgements and rejections that settle them."""
 
-from common.retry import attempt_of, replays_of
+from common.history import attempt_of, replays_of
 from tools.trace import departures, risks, sentences
 from tools.trace.copies import DeliveryKey, MessageCopy
 from tools.trace.entries import AUTO_ACKED, DEAD, DONE, DUPLICATE, GONE, HELD, UNKNOWN

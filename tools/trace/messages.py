@@ -9,7 +9,7 @@ from typing import Any
 
 from terminal import console
 from common.exchange import retry_delay_s
-from common.retry import attempt_of, replays_of
+from common.history import attempt_of, replays_of
 from ecomarket import simulation
 from ecomarket.events import decode, id_of
 from ecomarket.formats.cloudevents import attributes_in

@@ -16,7 +16,9 @@ import pika
 from pika.exceptions import ChannelClosedByBroker
 from pika.spec import Queue
 
-from common.connection import LOST, Channel, parameters
+from common.plumbing.channels import Channel
+from common.plumbing.parameters import parameters
+from common.plumbing.refusals import LOST
 from terminal.config import Settings
 from tools.brokers.health import BOARD_CONNECTION_NAME
 from tools.brokers.sync_channel import DECLARE_TIMEOUT_S

@@ -12,7 +12,7 @@ the exchange when only the broker knows the outcome:
 from collections import deque
 from collections.abc import Iterable, Iterator
 
-from common.retry import attempt_of, replays_of
+from common.history import attempt_of, replays_of
 from ecomarket import CONSUMERS
 from terminal.config import EXCHANGE
 from tools.trace import departures, risks, sentences

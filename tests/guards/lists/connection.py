@@ -25,7 +25,7 @@ GUARDS = [
     ),
     Guard(
         promise="pika does not delete a message whose headers nest too deeply.",
-        file="common/connection.py",
+        file="common/plumbing/parameters.py",
         text="    leave_out_deep_headers(pika.BasicProperties)",
         broken="    pass",
         test=(
