@@ -7,8 +7,8 @@ imports only what Python loads at its start, because any other module may be the
 import os
 import sys
 
-from terminal._packages import PACKAGES
-
+# The kit's own packages, apart from tools/. A script needs all of them beside it.
+PACKAGES = ("admin", "common", "ecomarket", "terminal")
 EXIT_BAD_CONFIG = 78
 LIBRARIES = {*sys.stdlib_module_names, "pika", "dotenv"}
 KIT = {*PACKAGES, "tools"}

@@ -10,10 +10,10 @@ from typing import Any
 from terminal import console
 from common import ACK, NACK, RETURN, TIMEOUT
 from common.errors import BrokerRefuses, BrokerUnavailable, MessageRefused
-from terminal._numbers import format_number
 from terminal.broker.class_vhost import in_class
 from terminal.cli import EXIT_BAD_DATA, EXIT_NO_BROKER, EXIT_OK, EXIT_PARTLY, SETTINGS, paced
 from terminal.config import CLASS_VHOST, EXCHANGE, EXCHANGE_TYPE, TOPOLOGY_FILE
+from terminal.console import format_number
 from terminal.sentences.listening import advice_on_last_problem
 from terminal.sentences.problems import NO_BROKER_ADVICE, sentence
 from terminal.urls import BrokerUrl

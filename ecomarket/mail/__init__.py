@@ -25,7 +25,6 @@ from ecomarket.events import EMAIL, Event
 from ecomarket.mail._account import SmtpCredentials
 from ecomarket.mail._format import Compose, message_for
 from ecomarket.mail._format import as_text as as_text
-from ecomarket.smtplib_host import keep_host
 from terminal.config import SMTP_PORTS, ConfigError, dotenv, parse_ca_file, split_sender
 from terminal.sentences.certificates import describe_certificate_error
 from terminal.sentences.problems import describe
@@ -381,3 +380,10 @@ def _reply_as_single_line(text: bytes | str) -> str:
     smtplib gives a str instead of bytes if the reply was too long."""
     decoded = text if isinstance(text, str) else text.decode("utf-8", "replace")
     return " ".join(decoded.split())
+
+
+def keep_host(server: smtplib.SMTP, host: str) -> None:
+    """Keep the name that TLS compares with the certificate, because SMTP.connect() does not.
+
+    That bug was fixed after Python 3.13 (github.com/python/cpython/issues/80275)."""
+    server._host = host  # type: ignore[attr-defined]

@@ -331,3 +331,10 @@ def table(rows: list[tuple], right: Collection[int] = ()) -> list[str]:
         ).rstrip()
         for row in cells
     ]
+
+
+def format_number(number: float) -> str:
+    """Return the number with a decimal comma, and with fewer decimals the larger it is."""
+    if number >= 10:
+        return f"{number:.0f}"
+    return f"{round(number, 1 if number >= 1 else 2):g}".replace(".", ",")

@@ -6,9 +6,9 @@ from typing import Any
 
 from terminal import console
 from common.errors import FatalError, NotConfirmed
-from terminal._numbers import format_number
 from terminal.config import EXCHANGE_TYPE, TOPOLOGY_FILE
 from terminal.config.url_parts import NAME_BYTES
+from terminal.console import format_number
 from terminal.sentences import mistakes, problems
 from terminal.urls import masked
 

@@ -6,8 +6,8 @@ from traceback import FrameSummary, TracebackException
 
 from terminal import console
 from common.plumbing import locations
-from terminal._packages import PACKAGES
 from terminal.config import TOPOLOGY_FILE
+from terminal.namesakes import PACKAGES
 from terminal.urls import masked
 
 _ROOT = Path(__file__).parents[2]  # It is not resolved, because a frame's path is not either.

@@ -13,9 +13,9 @@ from collections.abc import Sequence
 from pathlib import PurePosixPath
 
 from terminal import cli, console
-from terminal._packages import PACKAGES
 from terminal.broker.greeting import require_quorum_queues
 from terminal.config import ROOT, KitError
+from terminal.namesakes import PACKAGES
 from tools.brokers import discovery
 from tools.brokers.base import NoBroker
 from tools.brokers.container import Container

@@ -7,8 +7,8 @@ from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 
-from terminal._packages import PACKAGES
 from terminal.config import ROOT
+from terminal.namesakes import PACKAGES
 from tools.judge import submission
 from tools.judge._modules import find_imported_files, find_module_files, is_library, parse_module
 

@@ -8,8 +8,7 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import NamedTuple
 
-from terminal._packages import PACKAGES
-from terminal.namesakes import LIBRARIES
+from terminal.namesakes import LIBRARIES, PACKAGES
 from terminal.text_files import read_text
 
 MAX_MODULES = 50

@@ -18,8 +18,8 @@ from pathlib import Path
 from urllib.parse import urlsplit
 
 from terminal import config
-from terminal._packages import PACKAGES
 from terminal.management import default_address
+from terminal.namesakes import PACKAGES
 from terminal.urls import AMQP_PORTS
 from tools.classroom import store
 from tools.judge import _connection_guard, submission
