@@ -150,7 +150,7 @@ def test_every_function_that_asks_is_in_the_table_and_asks_once():
         *ROOT.glob("*.py"),
         *(
             file
-            for folder in (*PACKAGES, "benchmarks", "rabbitmq_en_clase", "tools")
+            for folder in (*PACKAGES, "benchmarks", "tools")
             for file in (ROOT / folder).rglob("*.py")
             if not any(part.startswith(".") for part in file.relative_to(ROOT).parts)
         ),

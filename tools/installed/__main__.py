@@ -21,9 +21,10 @@ sys.path.insert(0, str(Path(__file__).parent / "kit"))
 
 import kit
 from terminal import cli, console
-from rabbitmq_en_clase import init
 from tools import environment
 from tools.commands import take
+
+from . import init
 
 NAME = "rabbitmq-en-clase"
 MORE_HELP = (
