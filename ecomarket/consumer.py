@@ -223,8 +223,8 @@ class Consumer(Subscriber):
         delivery.copy = self.settings.dead_letter_queue, properties
         delivery.line = f"no es para este consumidor → {self.settings.dead_letter_queue}"
         delivery.why = (
-            f"Es un mensaje fallido de {history.cut(found.source_queue)}, y vuelve con su historial:"
-            " reenvíalo con python dead_letter_consumer.py --replay."
+            f"Es un mensaje fallido de {history.cut(found.source_queue)}, y vuelve con su"
+            " historial: reenvíalo con python dead_letter_consumer.py --replay."
         )
         self._add_to_batch(delivery, State.DEAD)
 

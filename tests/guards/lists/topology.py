@@ -33,7 +33,7 @@ GUARDS = [
     ),
     Guard(
         promise="A copy is persistent.",
-        file="common/retry.py",
+        file="common/history.py",
         text="delivery_mode=2",
         broken="delivery_mode=1",
         test=(
@@ -43,7 +43,7 @@ GUARDS = [
     ),
     Guard(
         promise="A copy does not expire.",
-        file="common/retry.py",
+        file="common/history.py",
         text="expiration=None",
         broken="expiration=original.expiration",
         test=(
@@ -53,7 +53,7 @@ GUARDS = [
     ),
     Guard(
         promise="A copy has no header that would route it to further queues.",
-        file="common/retry.py",
+        file="common/history.py",
         text="B?CC|",
         broken="",
         test=(
@@ -63,7 +63,7 @@ GUARDS = [
     ),
     Guard(
         promise="A replay has no x-death, for which the broker could drop it.",
-        file="common/retry.py",
+        file="common/history.py",
         text='"x-death|',
         broken='"',
         test=("tests/common/test_losses.py::test_a_replay_leaves_x_death_behind"),
