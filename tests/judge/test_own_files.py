@@ -92,3 +92,20 @@ def test_the_row_of_a_failure_names_a_module_that_a_standard_one_hides(tmp_path,
     monkeypatch.setattr(batch, "_grade_or_skip", lambda *_: ungraded_result(1, 0, "falló"))
     result = batch.run_job("", rows(tmp_path)["reto1.py"], 0)
     assert "secrets.py se llama como un módulo de Python: cámbiale el nombre" in result.reason
+
+
+@pytest.mark.parametrize("module", ["admin.py", "admin/__init__.py"])
+def test_a_students_own_admin_is_copied_and_has_no_row(tmp_path, module):
+    write(tmp_path, {"reto1.py": "from admin import abrir", module: "def abrir(): pass"})
+    assert copied(tmp_path / "reto1.py") == {module}
+    assert [*rows(tmp_path)] == ["reto1.py"]
+
+
+def test_the_packages_of_an_earlier_kit_have_no_rows(tmp_path):
+    packages = (
+        "common/__init__.py common/_batch.py terminal/__init__.py terminal/cli.py"
+        " terminal/config.py ecomarket/__init__.py ecomarket/ledger.py ecomarket/_wal.py"
+    )
+    write(tmp_path, dict.fromkeys(packages.split(), "A = 1"))
+    write(tmp_path, {"reto1.py": "from terminal import cli"})
+    assert [*rows(tmp_path)] == ["reto1.py"]

@@ -1,4 +1,4 @@
-"""Where the code is now that a stored lesson may quote by an earlier path."""
+"""The files that have moved. A stored lesson may quote an earlier path, and a hand-in have it."""
 
 MOVED = {
     "common/_batch.py": "common/consuming/batch.py",
