@@ -5,7 +5,10 @@ A step finds its lines by markers, and new code between two markers would appear
 
 from pathlib import Path
 
-from tools.lessons import parser
+import pytest
+
+from tools.lessons import excerpts, parser
+from tools.lessons.moved_files import MOVED
 
 RECORDING = Path(__file__).with_name("lesson_excerpts.txt")
 
@@ -26,3 +29,11 @@ def test_each_step_shows_the_code_that_was_recorded(request):
         RECORDING.write_text(render_excerpts(), encoding="utf-8")
     advice = f"read the change, and run: python3 kit.py test -- {request.node.nodeid} --record"
     assert render_excerpts() == RECORDING.read_text(encoding="utf-8"), advice
+
+
+@pytest.mark.parametrize("earlier", MOVED)
+def test_a_lesson_that_quotes_a_moved_file_shows_the_new_one_even_beside_a_leftover(earlier):
+    files = [*excerpts.allowed_source_files(), earlier]
+    shown = excerpts.parse(f'{earlier}: """', files).read()
+    assert shown["file"] == MOVED[earlier]
+    assert shown["lines"]
