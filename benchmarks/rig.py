@@ -27,7 +27,7 @@ from ecomarket.events import encode, properties, user_created
 from terminal.config.sources import OVERRIDDEN_ON_PURPOSE
 from tools.brokers.node import Node
 from tools.system import wait
-from tools.system._supervisor import Supervised, kill_all, kill_new_processes_on_exit
+from tools.system.supervisor import Supervised, kill_all, kill_new_processes_on_exit
 
 PUBLISHER = (
     "events_publisher_levels.py",

@@ -28,7 +28,7 @@ from tests.support.running import Running
 from tests.support.waiting import WAIT_S, wait_until
 from tools.brokers.node import Node
 from tools.brokers.sync_channel import SyncChannel
-from tools.system._supervisor import kill_all
+from tools.system.supervisor import kill_all
 
 PATIENCE_S = 0.2
 DELAYS = "0.3,0.6,0.9"

@@ -10,7 +10,7 @@ from pathlib import Path
 
 from tests.support.paths import ROOT, WINDOWS
 from tests.support.waiting import WAIT_S, wait_until
-from tools.system._supervisor import Supervised
+from tools.system.supervisor import Supervised
 
 KEYBOARD = ROOT / "tests" / "windows" / "keyboard.py"
 SILENT = "The process has printed nothing"
