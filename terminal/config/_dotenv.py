@@ -52,7 +52,7 @@ def read(folder: Path) -> Dotenv:
     except OSError:
         raise ConfigError("No se puede leer el archivo .env: revisa sus permisos.") from None
     # It is imported here because kit.py runs before the packages are installed.
-    from dotenv.parser import parse_stream
+    from dotenv.parser import parse_stream  # noqa: PLC0415
 
     found = Dotenv()
     values = found.values
