@@ -1,5 +1,6 @@
 """Which tests `kit.py test --changed` chooses, in a small kit and in the real one."""
 
+import re
 import shutil
 import subprocess
 
@@ -7,50 +8,45 @@ import pytest
 
 from terminal.config import KitError
 from tests.support.paths import ROOT
-from tools.commands.reach import DependencyGraph, changed_files
+from tools.commands import reach
+from tools.commands.reach import changed_files, find_affected_tests, find_tests
 
-FILES = {
-    "common/retry.py": "",
-    "tools/board/server.py": "",
-    "tools/commands/board.py": "from tools.board import server",
-    "tools/commands/grade.py": "def run(): from tools.judge.rules import check",
-    "tools/judge/rules.py": "",
-    "tools/judge/unused.py": "",
-    "tools/system/ports.py": "",
-    "tests/conftest.py": "import tools.system.ports",
-    "tests/support/server.py": "",
-    "tests/test_structure.py": "",
-    "tests/a/test_board.py": 'run("kit.py", "board")',
-    "tests/a/test_broken.py": "def (",
-    "tests/a/test_grade.py": 'shell("python kit.py grade mine.py")',
-    "tests/a/test_page.py": 'read("docs/estudiantes/taller.md")',
-    "tests/a/test_program.py": 'run("-c", "from tools.judge import x; tools.judge.rules.check()")',
-    "tests/b/conftest.py": 'start(FOLDER / "server.py")',
-    "tests/b/test_mail.py": '"""It has nothing to do with tools.judge.rules."""',
+UPPER_TESTS = {
+    "tests/test_structure.py",
+    "tests/board/test_board.py",
+    "tests/common/test_patches.py",
+    "tests/docs/test_lab.py",
+    "tests/judge/test_grade.py",
 }
+TESTS = {*UPPER_TESTS, "tests/common/test_acks.py", "tests/wire/test_relay.py"}
+OTHER_FILES = "common/retry.py", "tools/judge/rules.py", "tests/conftest.py", "tests/support/kit.py"
 
 
 @pytest.fixture
 def root(tmp_path):
-    for name, text in FILES.items():
+    for name in (*TESTS, *OTHER_FILES):
         (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
-        (tmp_path / name).write_text(text, encoding="utf-8")
+        (tmp_path / name).write_text("def (")  # A file need not be valid Python.
     return tmp_path
 
 
+def test_a_changed_test_reaches_itself_and_those_that_read_the_tests(root):
+    reached = find_affected_tests("tests/wire/test_relay.py", find_tests(root))
+    assert reached == {"tests/wire/test_relay.py", "tests/test_structure.py"}
+
+
 @pytest.mark.parametrize(
-    "changed, expected",
+    "changed",
     [
-        ("tools/judge/rules.py", ["a/test_grade", "a/test_program"]),
-        ("tools/board/page/layout.js", ["a/test_board", "b/test_mail"]),  # both name a server.py
-        ("tests/support/server.py", ["b/test_mail"]),
-        ("tests/a/test_broken.py", ["a/test_broken"]),
-        ("docs/estudiantes/taller.md", ["a/test_page"]),
+        "tools/judge/rules.py",
+        "tools/judge/deleted.py",
+        "tools/board/page/layout.js",
+        "docs/estudiantes/taller.md",
+        "README.md",
     ],
 )
-def test_a_change_reaches_the_tests_that_use_the_file(root, changed, expected):
-    reached = DependencyGraph(root).find_affected_tests(changed)
-    assert reached == {f"tests/{name}.py" for name in [*expected, "test_structure"]}
+def test_a_change_to_a_page_or_an_upper_tool_leaves_out_the_lower_tests(root, changed):
+    assert find_affected_tests(changed, find_tests(root)) == UPPER_TESTS
 
 
 @pytest.mark.parametrize(
@@ -59,17 +55,17 @@ def test_a_change_reaches_the_tests_that_use_the_file(root, changed, expected):
         "common/retry.py",
         "pyproject.toml",
         "tools/system/ports.py",
-        "tools/judge/unused.py",
-        "tools/judge/deleted.py",
+        "tools/templates/service/README.md",
+        "tests/conftest.py",
+        "tests/support/kit.py",
+        "tests/wire/test_deleted.py",
+        "a_new_folder/file.py",
     ],
 )
-def test_a_change_that_all_share_or_that_cannot_be_traced_reaches_all_tests(root, changed):
-    assert DependencyGraph(root).find_affected_tests(changed) == {
-        name for name in FILES if "/test_" in name
-    }
+def test_any_other_change_reaches_all_tests(root, changed):
+    assert find_affected_tests(changed, find_tests(root)) == TESTS
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     "changed, reader",
     [
@@ -78,8 +74,20 @@ def test_a_change_that_all_share_or_that_cannot_be_traced_reaches_all_tests(root
     ],
 )
 def test_in_the_real_kit_a_change_to_a_page_does_not_reach_all_tests(changed, reader):
-    reached = DependencyGraph(ROOT).find_affected_tests(changed)
-    assert reader in reached and "tests/scripts/test_retries.py" not in reached
+    reached = find_affected_tests(changed, find_tests(ROOT))
+    assert reader in reached and "tests/common/test_retry.py" not in reached
+
+
+def test_the_tests_that_the_rule_names_exist():
+    assert {reach.READS_ALL_CODE, *reach.READERS_OF_TESTS} <= find_tests(ROOT)
+
+
+@pytest.mark.slow  # An update that is unpacked over the kit leaves other files there.
+def test_no_lower_test_imports_or_opens_an_upper_folder():
+    names = "|".join(folder.rstrip("/").replace("/", r"\W+") for folder in reach.UPPER_FOLDERS)
+    use = re.compile(rf'(from |import |")({names})\b|support\.pages')
+    files = [file for folder in reach.LOWER_TESTS for file in (ROOT / folder).rglob("*.py")]
+    assert files and [file for file in files if use.search(file.read_text("utf-8"))] == []
 
 
 @pytest.mark.skipif(not shutil.which("git"), reason="no git on this machine")

@@ -225,7 +225,6 @@ def changes(monkeypatch):
     return files
 
 
-@pytest.mark.slow
 def test_a_run_of_what_changed_ends_with_what_it_left_out(planned, changes):
     changes.append("tools/judge/rules.py")
     [options], printed = planned("--changed")

@@ -21,7 +21,7 @@ from tools.brokers.base import NoBroker
 from tools.brokers.container import Container
 from tools.brokers.for_tests import new_shared_broker
 from tools.brokers.node import Node
-from tools.commands.reach import DependencyGraph, changed_files
+from tools.commands.reach import changed_files, find_affected_tests, find_tests
 from tools.system import dev_tools
 
 # Tests wait much of the time, so each core gets two workers. With more, a node on a slow machine
@@ -61,17 +61,17 @@ def run_changed(arguments: Namespace) -> int:
     if not changes:
         console.print_line(NO_CHANGE.format(commit=arguments.changed))
         return cli.EXIT_CHECK_FAILED
-    reach = DependencyGraph(ROOT)
+    tests = find_tests(ROOT)
     reached: set[str] = set()
     for change in changes:
-        reached |= reach.find_affected_tests(change)
-        if reached == reach.tests:
+        reached |= find_affected_tests(change, tests)
+        if reached == tests:
             console.print_line(f"Con el cambio en {change}, puede fallar cualquier prueba.")
             break
-    console.print_line(f"Se ejecutan {len(reached)} de {len(reach.tests)} archivos de pruebas.")
+    console.print_line(f"Se ejecutan {len(reached)} de {len(tests)} archivos de pruebas.")
     code = run_tests(arguments, sorted(reached))
     if code != cli.EXIT_INTERRUPTED:
-        print_unreached(reach.tests - reached)
+        print_unreached(tests - reached)
         if not (arguments.faults or arguments.all):
             console.print_line(NO_FAULTS)
     return code
