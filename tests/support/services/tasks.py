@@ -6,8 +6,7 @@ from dataclasses import replace
 
 import trouble
 from config import SETTINGS, log_to_terminal
-from facturas.publishing import ConfirmedChannel
-from facturas.subscribing import Subscriber
+from facturas import ConfirmedChannel, Subscriber
 
 
 def declare(channel) -> None:
