@@ -166,7 +166,7 @@ class Consumer(Subscriber):
     def once(self, delivery: Delivery, handler: Callable, before: Callable | None = None) -> Any:
         if pace.pause_s:
             self.finish()  # The events that are done get their acks before the pause.
-            pace.pause_before_event(self._is_stop_wanted)
+            pace.pause_before_event(lambda: self.stop_wanted)
         try:
             return super().once(delivery, handler, before)
         except crash_loop.CrashLoop as error:
@@ -195,7 +195,7 @@ class Consumer(Subscriber):
         return super().run_handler(delivery, handler, before)
 
     def _clear_crash_count(self) -> None:
-        if self._current and (key := self._crash_key(self._current)):
+        if key := self.current_crash_key():
             self.ledger.forget_start_at_exit(key)
 
     def is_fatal(self, error: Exception) -> bool:
@@ -211,7 +211,7 @@ class Consumer(Subscriber):
     def before_copy(self, delivery: Delivery) -> None:
         prepare_copy(delivery.body, delivery.properties)
 
-    def _on_other_queue_dead_letter(self, delivery: Delivery, found: DeadLetter) -> None:
+    def on_other_queue_dead_letter(self, delivery: Delivery, found: DeadLetter) -> None:
         """Send it back to the dead letter queue. An ack alone would take it from its consumer."""
         is_of_copy = found.source_queue in copied_scripts.read_script_queues(self.ledger)
         if found.consumer == self.name and not is_of_copy:
@@ -226,7 +226,7 @@ class Consumer(Subscriber):
             f"Es un mensaje fallido de {history.cut(found.source_queue)}, y vuelve con su"
             " historial: reenvíalo con python dead_letter_consumer.py --replay."
         )
-        self._add_to_batch(delivery, State.DEAD)
+        self.add_to_batch(delivery, State.DEAD)
 
     def stands_alone(self, delivery: Delivery) -> bool:
         headers = delivery.properties.headers
@@ -236,7 +236,7 @@ class Consumer(Subscriber):
             or (headers and simulation.stands_alone(headers))
         )
 
-    def _error_location(self, error: Exception) -> str:
+    def error_location(self, error: Exception) -> str:
         return (
             format_frame_location(mistakes.deepest_user_frame(error))
             if _is_unexpected_error(error)

@@ -75,7 +75,7 @@ class StateFile(SharedFile):
     def explain(self, error: sqlite3.Error) -> BaseException:
         return problem(self.path, error)
 
-    def _missing_file_error(self) -> StateError:
+    def missing_file_error(self) -> StateError:
         return StateError(
             f"El archivo {self.path} se borró, se movió o se sustituyó con el script en marcha, y"
             " ya no se guarda nada: arranca el script de nuevo. Lo que está en el broker no se"

@@ -60,11 +60,6 @@ class State(Enum):
         self.outcome = outcome
         self.is_settled = is_settled
 
-    @property
-    def on_once(self) -> str:
-        """What once() does with a delivery in this state."""
-        return "work" if self.name in ("RECEIVED", "SKIPPED", "FAILED") else "refuse"
-
 
 class Delivery:
     """A message as it arrived from the broker, and what becomes of it. A Subscriber creates it.

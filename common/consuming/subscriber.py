@@ -62,7 +62,7 @@ STOP_TIMEOUT_S = 2  # a stop waits this long for the confirms of the copies
 WAITS_AT_MOST_S = 600
 NO_VERB = "a delivery was not settled: call basic_ack, retry or dead_letter"
 CALL_ORDER = "call once() one time for a delivery, then settle it; a handler raises its failure"
-_READY_FOR_ONCE = tuple(state for state in State if state.on_once == "work")
+_READY_FOR_ONCE = State.RECEIVED, State.SKIPPED, State.FAILED
 
 Self = TypeVar("Self", bound="Subscriber")
 Result = TypeVar("Result")
@@ -288,7 +288,7 @@ class Subscriber:
             log_delivery_step("received", delivery)
 
             if found := self._receiver.foreign_dead_letter:
-                self._on_other_queue_dead_letter(delivery, found)
+                self.on_other_queue_dead_letter(delivery, found)
             if not delivery.state.is_settled:
                 yield delivery  # the program does the work and settles the delivery
 
@@ -299,15 +299,6 @@ class Subscriber:
             if is_full or self._should_stop_consuming():
                 return
             delivery = self._receiver.receive()
-
-    def _on_other_queue_dead_letter(self, delivery: Delivery, found: DeadLetter) -> None:
-        """Log a warning and go on: a program may read other queues' dead letters on purpose."""
-        log.warning(
-            "%s is a dead letter of %s: once it is acked here, that queue will not get it",
-            delivery.event_id,
-            found.source_queue,
-            extra={"code": "foreign_dead_letter"},
-        )
 
     def _check_settled(self, delivery: Delivery, this_loop: object) -> None:
         if self._batch.fatal_error:
@@ -405,6 +396,10 @@ class Subscriber:
         is_counted = delivery.redelivered and getattr(self.ledger, "counts_starts", False)
         return crash_loop.key_of(delivery, self._receiver.queue) if is_counted else ""
 
+    def current_crash_key(self) -> str:
+        """Return the key under which the starts of the unsettled delivery are counted, or ""."""
+        return self._crash_key(self._current) if self._current else ""
+
     def run_handler(
         self, delivery: Delivery, handler: _Handler[Result], before: _BeforeHook
     ) -> Result | None:
@@ -470,11 +465,11 @@ class Subscriber:
         except FatalError as error:
             self._batch.abort(error)
         if state is State.WORKED or state is State.WORKING:
-            self._add_to_batch(delivery, State.ENDED)
+            self.add_to_batch(delivery, State.ENDED)
         elif state is State.SKIPPED:
-            self._add_to_batch(delivery, State.DUPLICATE)
+            self.add_to_batch(delivery, State.DUPLICATE)
         else:
-            self._add_to_batch(delivery, State.TRUSTED)
+            self.add_to_batch(delivery, State.TRUSTED)
 
     def retry(self, delivery: Delivery, error: Exception) -> None:
         """Say that the event has failed, and should be tried again after a delay.
@@ -546,21 +541,13 @@ class Subscriber:
             failed_at=history.now(),
             routing_key=delivery.routing_key,
             dead_letter_queue=self.settings.dead_letter_queue,
-            error_location=self._error_location(error),
+            error_location=self.error_location(error),
         )
         delivery.copy = queue, properties
         delivery.event_id = delivery.event_id or str(properties.message_id)
         delivery.error = error
         delivery.why = f"{type(error).__name__}: {history.cut(str(error))}"
-        self._add_to_batch(delivery, State.DEAD if delay_s is None else State.RETRIED)
-
-    def _error_location(self, error: Exception) -> str:
-        """Return the file and line that raised the error.
-
-        Return "" for a PermanentError, because that is raised on purpose.
-        """
-        is_unexpected = isinstance(error, Exception) and not isinstance(error, PermanentError)
-        return format_frame_location(deepest_user_frame(error)) if is_unexpected else ""
+        self.add_to_batch(delivery, State.DEAD if delay_s is None else State.RETRIED)
 
     def _roll_back_event(self, delivery: Delivery) -> None:
         undo_event = getattr(self.ledger, "undo_event", None)
@@ -573,7 +560,8 @@ class Subscriber:
         elif key := self._crash_key(delivery):
             crash_loop.forget(self.ledger, key)  # The undo has restored it, but this was no crash.
 
-    def _add_to_batch(self, delivery: Delivery, state: State) -> None:
+    def add_to_batch(self, delivery: Delivery, state: State) -> None:
+        """Give the delivery its last state, and add it to the batch. This checks nothing."""
         delivery.state = state
         self._batch.add(delivery)
         if delivery is self._current:
@@ -653,6 +641,27 @@ class Subscriber:
     def is_fatal(self, error: Exception) -> bool:
         """Return whether this error of once() may have broken the transaction of the batch."""
         return isinstance(error, FatalError)
+
+    def on_other_queue_dead_letter(self, delivery: Delivery, found: DeadLetter) -> None:
+        """This is called for a delivery that holds `found`, a dead letter of another queue.
+
+        By default it only logs a warning, because a program may read those on purpose. If a
+        subclass settles the delivery here, the program does not get it.
+        """
+        log.warning(
+            "%s is a dead letter of %s: once it is acked here, that queue will not get it",
+            delivery.event_id,
+            found.source_queue,
+            extra={"code": "foreign_dead_letter"},
+        )
+
+    def error_location(self, error: Exception) -> str:
+        """Return the file and line that raised the error.
+
+        Return "" for a PermanentError, because that is raised on purpose.
+        """
+        is_unexpected = isinstance(error, Exception) and not isinstance(error, PermanentError)
+        return format_frame_location(deepest_user_frame(error)) if is_unexpected else ""
 
     def before_copy(self, delivery: Delivery) -> None:
         """This is called before a failed event is copied. It may change delivery.properties."""

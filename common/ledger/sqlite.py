@@ -95,9 +95,10 @@ class SharedFile:
     def _require_file(self) -> None:
         """Raise FatalError if the file is gone. SQLite would go on writing to it, in vain."""
         if not self.is_in_place():
-            raise self._missing_file_error()
+            raise self.missing_file_error()
 
-    def _missing_file_error(self) -> FatalError:
+    def missing_file_error(self) -> FatalError:
+        """Return the error to raise if the file is gone. A subclass may word it differently."""
         problem = f"the ledger {self.path} was deleted, moved or replaced while it was in use"
         return FatalError(f"{problem}: start the program again", "ledger")
 

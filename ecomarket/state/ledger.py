@@ -58,7 +58,7 @@ class Ledger(StateFile, SQLiteLedger):
         for_report: bool = False,
     ):
         path = state_dir / f"{consumer}.db" if state_dir else Path(":memory:")
-        self.scope = ""  # An event is done once in each scope (_copied_scripts.py).
+        self.scope = ""  # An event is done once in each scope (../consuming/copied_scripts.py).
         self.slowest_handler_s = 0.0  # For so long, no other process could write.
         super().__init__(path, TABLE + tables, stop_wanted)
         if not for_report:
