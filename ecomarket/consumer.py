@@ -8,8 +8,8 @@ import time
 from collections import Counter
 from collections.abc import Callable, Collection, Iterator
 from contextlib import ExitStack
+from contextvars import ContextVar
 from typing import Any
-from urllib.parse import urlsplit
 
 from terminal import console
 from common import OutboxSender, exchange, history
@@ -20,7 +20,7 @@ from common.dead_letters import DeadLetter
 from common.errors import FatalError, PermanentError, Stopped
 from common.ledger.sqlite_errors import reproduce_file_error
 from common.plumbing.locations import format_frame_location
-from ecomarket import _mail_origin, simulation
+from ecomarket import simulation
 from ecomarket.consuming import copied_scripts, follow_ups, pace
 from ecomarket.database import problem
 from ecomarket.events import USER_CREATED, InvalidUser, completed, decode, id_of, prepare_copy
@@ -35,7 +35,7 @@ from terminal.console.stopping import stop_on_signals
 from terminal.ownership import undoing_on_conflict
 from terminal.sentences import mistakes
 from terminal.sentences.listening import listen
-from terminal.urls import LOCAL_HOSTS, endpoints
+from terminal.urls import endpoints
 
 SUMMARY_S = 1  # the summary is printed at most this often
 SLOW_HANDLER_S = 0.4  # with a slower handler, a second process is told why it does not help
@@ -46,6 +46,18 @@ IN_CLASS = (
     f" no hay reintentos: lo que falle va a {exchange.DEAD_LETTER_QUEUE} de tu propio"
     " vhost."
 )
+
+# The name and the ledger's scope of the consumer whose loop is running. Its handler gets neither,
+# so code that the handler calls reads them here, as an e-mail does for its Message-ID.
+RUNNING = ContextVar[tuple[str, str] | None]("running", default=None)
+_start_warnings: set[str] = set()
+
+
+def warn_at_start(warning: str) -> None:
+    """Make the Consumer print this when it connects, with the number of events that are waiting.
+
+    This is for a part of a script that is made before its Consumer, such as a Mailer."""
+    _start_warnings.add(warning)
 
 
 class Consumer(Subscriber):
@@ -125,8 +137,7 @@ class Consumer(Subscriber):
             tables = copied_scripts.TABLE + announcement(options.settings) + tables
         folder = state_dir(options, name)
         ledger = Ledger(folder, name, tables, lambda: self.stop_wanted, for_report=options.report)
-        if name == "email":
-            maildir.add_from_files(ledger, options.settings.state_dir)
+        maildir.add_from_files(ledger, options.settings.state_dir)
         if options.report:  # all its figures are of one moment, even while a consumer works
             ledger.db.execute("BEGIN")
         return ledger
@@ -139,14 +150,14 @@ class Consumer(Subscriber):
         if self._outbox and not self._has_begun:
             sending = follow_ups.run_outbox_sender(self.settings, self.ledger.path, self._outbox)
             self._sender = self._sending.enter_context(sending)
-        origin = f"{self.name}/{self.ledger.scope}"  # A copy that has kept its name has a scope.
-        _mail_origin.CONSUMER.set("" if origin == "email/" else origin)
+        RUNNING.set((self.name, self.ledger.scope))
         self._queue = queue
         self._has_begun = True
         return super().basic_consume(queue, prefetch_count)
 
     def __exit__(self, kind: Any, error: Any, traceback: Any) -> bool:
-        _mail_origin.CONSUMER.set("")
+        RUNNING.set(None)
+        _start_warnings.clear()
         with self._signals:
             try:
                 super().__exit__(kind, error, traceback)
@@ -308,18 +319,14 @@ class Consumer(Subscriber):
                 channel.queue_bind(self._source, self._exchange, key)
         else:
             self._source = self._queue
-        if self.name == "email" and not self._has_connected:
-            self._warn_of_remote_smtp_server(channel)
+        if not self._has_connected:
+            self._print_start_warnings(channel)
         return self._source
 
-    def _warn_of_remote_smtp_server(self, channel: Any) -> None:
-        server = urlsplit(self.settings.smtp_url).hostname
-        if server and server not in LOCAL_HOSTS:
+    def _print_start_warnings(self, channel: Any) -> None:
+        for warning in sorted(_start_warnings):
             waiting = channel.queue_declare(self._source, passive=True).method.message_count
-            console.print_error(
-                f"Aviso: los correos salen de verdad, por {server}, hacia la dirección de cada"
-                f" evento. Eventos que ya esperan en la cola: {waiting}."
-            )
+            console.print_error(f"{warning} Eventos que ya esperan en la cola: {waiting}.")
 
     def _warn_of_other_consumers(self, channel: Any) -> None:
         """Warn when the queue has gained another consumer.

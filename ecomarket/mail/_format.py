@@ -14,7 +14,7 @@ from functools import lru_cache
 
 from terminal import console
 from common.errors import PermanentError
-from ecomarket import _mail_origin
+from ecomarket.consumer import RUNNING
 from ecomarket.events import Event
 from ecomarket.formats.fields import USER_CREATED, UUID, shown
 from ecomarket.formats.times import clock_seconds
@@ -22,6 +22,9 @@ from terminal.config import split_sender
 
 Compose = Callable[[Event], tuple[str, str]]  # It returns the subject and the text.
 _SHOP = "Ecomarket"  # the name of a sender that has none
+# The name and the scope of the one consumer that has no part in its Message-IDs. E-mails with such
+# ids are stored and have been sent, and one that is sent again must keep its id.
+_WELCOME_CONSUMER = "email", ""
 _UTF8_IN_BASE64 = Charset("utf-8")
 _UTF8_IN_BASE64.header_encoding = BASE64  # Otherwise each text is encoded twice, to compare.
 _EPOCH = datetime(1970, 1, 1)
@@ -96,8 +99,9 @@ def _replace_line_breaks(text: str) -> str:
 def _message_id(event: Event, number: int) -> str:
     """Return an id that is the same at each retry. The text is no part of it, as it may change."""
     parts = [_id_of(event)]
-    if consumer := _mail_origin.CONSUMER.get():
-        parts.append(hashlib.sha256(consumer.encode(errors="replace")).hexdigest()[:8])
+    consumer = RUNNING.get()  # Two consumers may each write an e-mail for the same event.
+    if consumer and consumer != _WELCOME_CONSUMER:
+        parts.append(hashlib.sha256("/".join(consumer).encode(errors="replace")).hexdigest()[:8])
     if number:
         parts.append(str(number))
     return ".".join(parts)

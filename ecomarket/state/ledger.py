@@ -58,6 +58,7 @@ class Ledger(StateFile, SQLiteLedger):
         for_report: bool = False,
     ):
         path = state_dir / f"{consumer}.db" if state_dir else Path(":memory:")
+        self.consumer = consumer
         self.scope = ""  # An event is done once in each scope (../consuming/copied_scripts.py).
         self.slowest_handler_s = 0.0  # For so long, no other process could write.
         super().__init__(path, TABLE + tables, stop_wanted)

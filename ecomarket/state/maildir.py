@@ -13,6 +13,7 @@ from typing import NamedTuple
 from terminal import console
 from ecomarket.state.ledger import Ledger
 
+OWNER = "email"  # No other consumer has written such files, even if it has a table `outbox` too.
 MARK = ".ecomarket"  # A file is named <event id>.ecomarket. A mail program appends its flags.
 
 
@@ -24,9 +25,11 @@ class Email(NamedTuple):
 
 
 def add_from_files(ledger: Ledger, state_dir: Path) -> None:
-    """Add the e-mails that the table does not have yet. Raises StateError or Stopped.
+    """If the ledger is their owner's, add the e-mails that it lacks. Raises StateError or Stopped.
 
     The newest e-mail stays in the last row, because --report shows that row."""
+    if ledger.consumer != OWNER:
+        return
     if not ledger.execute("SELECT 1 FROM sqlite_master WHERE name = 'outbox'").fetchone():
         return  # A student's edit has given the table another name.
     emails = sorted(_read_emails_to_import(state_dir / "outbox", ledger))

@@ -26,7 +26,7 @@ MOVED = {
     "ecomarket/_follow_ups.py": "ecomarket/consuming/follow_ups.py",
     "ecomarket/_mail_account.py": "ecomarket/mail/_account.py",
     "ecomarket/_mail_format.py": "ecomarket/mail/_format.py",
-    "ecomarket/_mail_origin.py": "ecomarket/mail/_format.py",
+    "ecomarket/_mail_origin.py": "ecomarket/consumer.py",
     "ecomarket/_pace.py": "ecomarket/consuming/pace.py",
     "ecomarket/_row_counts.py": "ecomarket/database.py",
     "ecomarket/_scripts.py": "ecomarket/consuming/scripts.py",
