@@ -1,5 +1,8 @@
 """A person moves dead letters into a consumer's queue, as the management page does."""
 
+import sqlite3
+from contextlib import closing
+
 import pika
 import pytest
 
@@ -106,6 +109,11 @@ def test_a_dead_letter_stays_with_a_consumer_whose_queue_is_renamed_but_not_with
 ):
     edited = EditedKit(kit, tmp_path)
     edited.edit(LOYALTY, '"loyalty_queue"', '"vip_queue"', "= 100", "= 250", save_as=script)
+    if script != LOYALTY:  # A copy keeps the name only if it is stored and its original is gone.
+        edited.run(LOYALTY, "--idle-timeout", "0.1")
+        with closing(sqlite3.connect(kit.state / "loyalty.db")) as db, db:
+            db.execute("INSERT INTO kit_scripts VALUES (?, 'vip_queue')", [script])
+        (edited.folder / LOYALTY).unlink()
     edited.run(script, "--idle-timeout", "0.1")
     dead_letter(kit, "loyalty")
     move(kit, "vip_queue")
