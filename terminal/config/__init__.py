@@ -13,7 +13,7 @@ from terminal import windows
 from common import settings
 from common.errors import ConfigError, FatalError
 from terminal.config import _dotenv, _topology, _values, class_login, sources, url_parts
-from terminal.config._topology import CONSUMERS
+from terminal.config._topology import CONSUMERS as CONSUMERS
 from terminal.config._topology import EXCHANGE as EXCHANGE
 from terminal.config._topology import EXCHANGE_TYPE as EXCHANGE_TYPE
 from terminal.config._topology import TOPOLOGY_FILE as TOPOLOGY_FILE
@@ -32,6 +32,7 @@ ROOT = Path(__file__).resolve().parents[2]
 CLASS_VHOST = "clase"
 TEACHER = "profe"  # the teacher's user in a class, and its own vhost
 CLASS_FOLDER = ROOT / ".state" / "classroom"
+_PROPERTIES = "state_dir", "smtp_url", "smtp_from", "management_url", "event_format"
 
 
 @dataclass(frozen=True)
@@ -41,38 +42,37 @@ class _Invalid:
     sentence: str
 
 
-_ON_USE_DEFAULTS = {
-    "state_dir": ROOT / DEFAULTS["STATE_DIR"],
-    "smtp_url": "",
-    "smtp_from": "",
-    "management_url": "",
-    "event_format": DEFAULTS["EVENT_FORMAT"],
-}
-
-
-@dataclass(frozen=True, kw_only=True)
-class _Fields(settings.Settings):
-    exchange: str = EXCHANGE
-    exchange_type: str = EXCHANGE_TYPE
-    # The queues that have their own retry delays in CONSUMERS
-    own_delays: Mapping[str, tuple[float, ...]] = field(default_factory=dict, hash=False)
-    # The values of the properties of Settings. They are no fields of their own, because replace()
-    # reads every field, and a wrong one would raise.
-    on_use: Mapping[str, Any] = field(default_factory=dict, hash=False, repr=False)
-    if TYPE_CHECKING:  # replace() takes it all the same.
-        management_url: str = ""
-
-
-class Settings(_Fields):
-    """The settings of common/, and those that only the scripts have. load() validates them.
+@dataclass(frozen=True, init=False)
+class Settings(settings.Settings):
+    """The settings of common/, with what only the scripts have. load() makes them.
 
     A property raises ConfigError if its setting is wrong, so that only a script that uses the
     setting stops. Read it at the start of the script."""
 
-    def __init__(self, *args: Any, **fields: Any) -> None:
-        given = {name: fields.pop(name) for name in _ON_USE_DEFAULTS if name in fields}
-        fields["on_use"] = _ON_USE_DEFAULTS | fields.get("on_use", {}) | given
-        super().__init__(*args, **fields)
+    # The queues that have their own retry delays in CONSUMERS
+    own_delays: Mapping[str, tuple[float, ...]] = field(hash=False, kw_only=True)
+    # The values of the properties. They are no fields of their own, because replace() reads every
+    # field, and a wrong one would raise.
+    on_use: Mapping[str, Any] = field(hash=False, kw_only=True, repr=False)
+
+    def __init__(
+        self, *, own_delays: Mapping[str, tuple[float, ...]], on_use: Mapping[str, Any], **rest: Any
+    ) -> None:
+        """Take the name of a property as well as that of a field, so that replace() does too."""
+        given = {name: rest.pop(name) for name in _PROPERTIES if name in rest}
+        object.__setattr__(self, "own_delays", own_delays)
+        object.__setattr__(self, "on_use", {**on_use, **given})
+        super().__init__(**rest)
+
+    def __post_init__(self) -> None:
+        """Take the queues from CONSUMERS, and then make the checks of common/."""
+        # In the shared vhost of a class, declare no queues: events would pile up in them.
+        named = () if any(map(is_of_class, self.urls)) else dict.fromkeys(CONSUMERS.values())
+        # If --queue names a consumer's queue, dead_letter_consumer.py says so itself, in Spanish.
+        queues = tuple(queue for queue in named if queue != self.dead_letter_queue)
+        object.__setattr__(self, "queues", queues)
+        super().__post_init__()
+        settings.check_delays(self.retry_delays)  # That is left to a class with its own delays_of.
 
     @property
     def state_dir(self) -> Path:
@@ -88,10 +88,14 @@ class Settings(_Fields):
         """An address, or `Name <address>`. If it is empty, mail.sender() gives the sender."""
         return _require_valid(self.on_use["smtp_from"])
 
-    @property
-    def management_url(self) -> str:
-        """It has no final slash or /api. If it is empty, each broker's usual address is used."""
-        return _require_valid(self.on_use["management_url"])
+    if TYPE_CHECKING:  # mypy lets replace() take only fields.
+        management_url: str = ""
+    else:
+
+        @property
+        def management_url(self) -> str:
+            """It has no final slash or /api. If it is empty, each broker's usual one is used."""
+            return _require_valid(self.on_use["management_url"])
 
     @property
     def event_format(self) -> str:
@@ -105,13 +109,6 @@ class Settings(_Fields):
     def problems(self) -> list[str]:
         """Return a sentence for each wrong setting that load() has let pass."""
         return [value.sentence for value in self.on_use.values() if isinstance(value, _Invalid)]
-
-    def __post_init__(self) -> None:
-        """In the shared vhost of a class, declare no queues: events would pile up in them."""
-        shared = any(map(is_of_class, self.urls))
-        object.__setattr__(
-            self, "queues", () if shared else tuple(dict.fromkeys(CONSUMERS.values()))
-        )
 
     def delays_of(self, queue: str) -> tuple[float, ...]:
         return self.own_delays.get(queue, self.retry_delays)
@@ -186,14 +183,18 @@ def load(flags: dict[str, str | None] | None = None) -> Settings:
     loaded = Settings(
         urls=urls,
         retry_delays=read("RETRY_DELAYS", _values.parse_delays),
-        state_dir=read("STATE_DIR", _path),
         queue_type=read("QUEUE_TYPE", _values.parse_queue_type),
         ca_file=None if is_ca_file_ignored else _require_valid(ca_file),
-        on_use={"ca_file": ca_file} if is_ca_file_ignored else {},
-        smtp_url=read("SMTP_URL", _values.parse_smtp_url),
-        smtp_from=read("SMTP_FROM", _values.parse_sender),
-        management_url=management_url,
-        event_format=read("EVENT_FORMAT", _values.parse_event_format),
+        exchange=EXCHANGE,
+        exchange_type=EXCHANGE_TYPE,
+        on_use={
+            "state_dir": read("STATE_DIR", _path),
+            "smtp_url": read("SMTP_URL", _values.parse_smtp_url),
+            "smtp_from": read("SMTP_FROM", _values.parse_sender),
+            "management_url": management_url,
+            "event_format": read("EVENT_FORMAT", _values.parse_event_format),
+            "ca_file": ca_file,  # It is here for problems(), in case it is wrong and ignored.
+        },
         own_delays=_topology.load_per_queue_retry_delays(),
     )
     if sources.is_from_environment("RABBITMQ_URL"):

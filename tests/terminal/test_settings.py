@@ -5,6 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
+import common
 from terminal import cli, config
 from terminal.config import DEFAULTS, ConfigError
 from terminal.config._values import NAMES
@@ -253,6 +254,32 @@ def test_a_wrong_setting_stops_only_who_reads_it(folder, capsys, line, attribute
         getattr(settings, attribute)
     assert settings.problems() == [str(raised.value)]
     assert getattr(replace(settings, **{attribute: "mended"}), attribute) == "mended"
+
+
+@pytest.mark.parametrize(
+    "change",
+    [
+        {"urls": "amqp://h"},
+        {"urls": ()},
+        {"urls": ("http://h",)},
+        {"retry_delays": 5},
+        {"queue_type": "stream"},
+        {"dead_letter_queue": ""},
+        {"declare": "queues"},
+    ],
+    ids=str,
+)
+def test_the_scripts_settings_refuse_what_those_of_common_refuse(change):
+    with pytest.raises(ConfigError) as in_common:
+        common.Settings(**change)
+    with pytest.raises(ConfigError) as in_script:
+        replace(config.load(), **change)
+    assert str(in_script.value) == str(in_common.value)
+
+
+def test_the_dead_letter_queue_is_never_among_the_consumers_queues():
+    first, *others = config.load().queues
+    assert replace(config.load(), dead_letter_queue=first).queues == tuple(others)
 
 
 def test_a_flag_takes_precedence_over_a_line_that_cannot_be_read(folder):
