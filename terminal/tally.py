@@ -15,7 +15,7 @@ from terminal.cli import EXIT_BAD_DATA, EXIT_NO_BROKER, EXIT_OK, EXIT_PARTLY, SE
 from terminal.config import CLASS_VHOST, EXCHANGE, EXCHANGE_TYPE, TOPOLOGY_FILE
 from terminal.console import format_number
 from terminal.sentences.listening import advice_on_last_problem
-from terminal.sentences.problems import NO_BROKER_ADVICE, sentence
+from terminal.sentences.problems import ADVICE, sentence
 from terminal.urls import BrokerUrl
 
 LINES_AT_MOST = 20  # With more events, one progress line replaces their lines.
@@ -223,9 +223,9 @@ class Tally:
         if self._broke_off:
             return EXIT_PARTLY
         if self.counts["unconfirmed"]:
-            advice = advice_on_last_problem() or NO_BROKER_ADVICE
-            if advice == NO_BROKER_ADVICE:
-                advice += " Si está en marcha, mira si hay colas llenas."
+            advice = advice_on_last_problem() or (
+                f"{ADVICE['no_broker']} Si está en marcha, mira si hay colas llenas."
+            )
             console.print_error(
                 f"El broker no confirmó nada durante {self.options.timeout:g} s. {advice}"
             )

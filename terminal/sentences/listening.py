@@ -43,10 +43,11 @@ _BACKOFF_LINES = {
     "backoff_ceiling": [_PAUSE, "La pausa ya no crece: es de {ceiling} s como mucho."],
     "still_trying": ["Ya van {outage} s de espera. Sigue el reintento de conexión {number}."],
 }
-_PREFETCH_ADVICE = "Si los eventos tardan, prueba con un --prefetch menor."
-_ALARM_ADVICE = (
-    "Libera memoria o disco en su equipo: rabbitmq-diagnostics alarms dice cuál de los dos falta."
-)
+_ADVICE = {  # by the code of the advice
+    "prefetch": "Si los eventos tardan, prueba con un --prefetch menor.",
+    "alarm": "Libera memoria o disco en su equipo: rabbitmq-diagnostics alarms dice cuál de los dos"
+    " falta.",
+} | problems.ADVICE
 QUEUES_GONE = "El exchange no tiene ninguna cola: se declaran de nuevo las del kit."
 _NO_BINDING = 'Ningún enlace coincide con la clave "{0}": se declaran de nuevo las colas del kit.'
 NO_QUEUE = "Ninguna cola lo recibe."
@@ -73,7 +74,7 @@ STEPS = {
 class Printer(logging.Handler):
     def __init__(self, level: int = logging.NOTSET) -> None:
         super().__init__(level)
-        self.advice = ""  # on the last problem with the broker, until that is over
+        self.advice_code = ""  # for the last problem with the broker, until that is over
         self._last = ""  # the last sentence that was printed
         self._advised: set[str] = set()  # Advice that has not helped is not given again.
 
@@ -81,7 +82,7 @@ class Printer(logging.Handler):
         code = getattr(record, "code", "")
         arguments: Any = record.args
         if code in ("blocked", "unblocked", "connected_again"):
-            self.advice = _ALARM_ADVICE if code == "blocked" else ""
+            self.advice_code = "alarm" if code == "blocked" else ""
         if code == "step":
             console.print_line(
                 f"{console.clock()}   {console.clean(_describe_delivery_step(*arguments))}"
@@ -114,16 +115,17 @@ class Printer(logging.Handler):
     def _print_connection_failure(
         self, code: str, cause: BaseException, record: logging.LogRecord
     ) -> None:
-        advice = ""
+        advice_code = ""
         if code == "unreachable" or problems.needs_restart(cause):  # Waiting may not help.
-            advice = problems.advice(cause, [record.broker] if hasattr(record, "broker") else [])
+            urls = [record.broker] if hasattr(record, "broker") else []
+            advice_code = problems.advice_code(cause, urls)
         elif getattr(cause, "code", "") in ("unacked", "cancelled"):
-            advice = _PREFETCH_ADVICE
-        self.advice = advice or problems.advice(cause)
+            advice_code = "prefetch"
+        self.advice_code = advice_code or problems.advice_code(cause)
         sentence = partial(SENTENCES[code].format, why=problems.describe(cause))
-        if advice and advice not in self._advised:
-            self._advised.add(advice)
-            self._print(sentence(advice=f"{advice} "), record, may_repeat=True)
+        if advice_code and advice_code not in self._advised:
+            self._advised.add(advice_code)
+            self._print(sentence(advice=f"{_ADVICE[advice_code]} "), record, may_repeat=True)
             self._last = sentence(advice="")
         else:  # Two different causes may give the same sentence.
             self._print(sentence(advice=""), record, may_repeat=False)
@@ -193,9 +195,12 @@ def _describe_delivery_step(step: str, delivery: Any) -> str:
 
 
 def advice_on_last_problem() -> str:
-    """Return what to do about the problem with the broker that was printed last, or ""."""
+    """Return what to do about the problem with the broker that was printed last.
+
+    It is "" if there is none, or if no more is known than that the broker does not answer."""
     handlers = logging.getLogger("common").handlers
-    return next((handler.advice for handler in handlers if isinstance(handler, Printer)), "")
+    code = next((handler.advice_code for handler in handlers if isinstance(handler, Printer)), "")
+    return "" if code in ("", "no_broker") else _ADVICE[code]
 
 
 def listen(steps: bool = False) -> None:

@@ -4,7 +4,7 @@ import errno
 import re
 import ssl
 from collections.abc import Iterable
-from typing import Any, NamedTuple
+from typing import Any, Literal, NamedTuple
 
 from terminal import console
 from common.errors import (
@@ -18,28 +18,38 @@ from common.errors import (
 from common.exchange import DEAD_LETTER_QUEUE
 from terminal.broker.greeting import read_greeting, speaks_tls
 from terminal.broker.queue_arguments import is_expected_argument_value, main_queue
-from terminal.config import TOPOLOGY_FILE, KitError
-from terminal.config._topology import CONSUMERS
+from terminal.config import CONSUMERS, TOPOLOGY_FILE, KitError
 from terminal.config.sources import source_of
 from terminal.sentences import mistakes
 from terminal.sentences.certificates import describe_certificate_error
 from terminal.urls import LOCAL_HOSTS, BrokerUrl, endpoints, masked
 
-NO_VERB = "Un mensaje quedó sin ack ni reintento: llama a basic_ack, retry o dead_letter."
 MISUSES = {  # by the code of a FatalError
-    "no_verb": NO_VERB,
+    "no_verb": "Un mensaje quedó sin ack ni reintento: llama a basic_ack, retry o dead_letter.",
     "not_run": "Una función del consumidor no se ejecutó, porque es async def o tiene yield:"
     " escríbela con def y sin yield. Los eventos siguen en su cola.",
     "call_order": "Las llamadas no están en orden: llama a once() una sola vez por evento y, cuando"
     " termine, a basic_ack, retry o dead_letter. Los eventos siguen en su cola.",
     "two_loops": "Un consumidor tiene dos bucles a la vez: usa un Consumer para cada cola.",
 }
-NO_BROKER_ADVICE = "Arráncalo con python kit.py broker up o revisa RABBITMQ_URL."
-LIMIT_ADVICE = (
-    "Cierra otros programas que lo usen, o pide a quien lo administra que suba el límite."
-)
-TLS_ADVICE = "En ese puerto se habla TLS: en RABBITMQ_URL, escribe amqps:// en lugar de amqp://."
-VHOST_ADVICE = "Mira el log del broker, y arranca el vhost con rabbitmqctl restart_vhost."
+AdviceCode = Literal[
+    "vhost_down", "limit", "tls", "restart", "not_durable", "shutdown", "broker_error", "no_broker"
+]
+ADVICE: dict[AdviceCode, str] = {
+    "vhost_down": "Mira el log del broker, y arranca el vhost con rabbitmqctl restart_vhost.",
+    "limit": "Cierra otros programas que lo usen, o pide a quien lo administra que suba el límite.",
+    "tls": "En ese puerto se habla TLS: en RABBITMQ_URL, escribe amqps:// en lugar de amqp://.",
+    # docs/facts.md, broker 38
+    "restart": "Con este fallo se paran también sus reintentos. Reinícialo, o pídeselo a quien lo"
+    " administra; sus colas durables se conservan. El del kit se reinicia con docker compose"
+    " restart, o con python kit.py broker down y broker up.",
+    # docs/facts.md, broker 17
+    "not_durable": "Este broker no admite colas que no sean durables ni exclusivas: declara la tuya"
+    " con durable=True o con exclusive=True.",
+    "shutdown": "Espera a que vuelva, o arráncalo de nuevo con python kit.py broker up.",
+    "broker_error": "Corrige lo que dice el broker, o busca la causa en su log.",
+    "no_broker": "Arráncalo con python kit.py broker up o revisa RABBITMQ_URL.",
+}
 ALTERNATE_ADVICE = (
     "Un exchange solo se puede declarar de una manera: quita alternate-exchange del"
     " exchange_declare del otro programa y borra el exchange, en la página de gestión o con"
@@ -50,22 +60,13 @@ RESET_ADVICE = (
     " python setup_queues.py --reset, que las borra y las crea de nuevo (con --force, también"
     " borra los mensajes que queden)."
 )
-_RESTART_ADVICE = (  # docs/facts.md, broker 38
-    "Con este fallo se paran también sus reintentos. Reinícialo, o pídeselo a quien lo administra;"
-    " sus colas durables se conservan. El del kit se reinicia con docker compose restart, o con"
-    " python kit.py broker down y broker up."
-)
-_DURABLE_ADVICE = (  # docs/facts.md, broker 17
-    "Este broker no admite colas que no sean durables ni exclusivas: declara la tuya"
-    " con durable=True o con exclusive=True."
-)
 _ONLY_DURABLE = (
     "Una cola quorum es siempre durable, sin exclusive ni auto_delete: para probar esas opciones,"
     " quita también arguments de queue_declare."
 )
-_BROKER_ERROR_ADVICE = "Corrige lo que dice el broker, o busca la causa en su log."
-_SHUTDOWN_ADVICE = "Espera a que vuelva, o arráncalo de nuevo con python kit.py broker up."
-_SHUTTING_DOWN = "el broker se está apagando"
+# These two reply codes are not taken from pika.spec, because a script imports this module before
+# it knows whether pika is installed.
+_CONNECTION_FORCED = 320
 _INTERNAL_ERROR = 541
 _HANDSHAKE_ERRORS = "ProbableAuthenticationError", "ProbableAccessDeniedError"
 _VHOST_DOWN = re.compile(r"vhost \S+ is down")
@@ -92,15 +93,12 @@ _LIMITS = {  # the broker's text for each limit that is reached, and its transla
         "el vhost {who} ya tiene las colas que admite ({most})"
     ),
 }
-
-
-CUT_OFF = "la conexión se cortó"
 _OS_ERROR_REASONS = {
     errno.ENETUNREACH: "este equipo no llega a esa red",
     errno.EHOSTUNREACH: "no hay ruta hasta ese equipo",
     errno.EMFILE: "este proceso tiene demasiados archivos abiertos",
 }
-LOST = {  # why a channel was lost, by the code of ChannelLost
+_LOST = {  # why a channel was lost, by the code of ChannelLost
     "closed": "el broker cerró el canal",
     "unacked": "el broker cerró el canal, porque un evento estuvo demasiado tiempo sin ack ({})",
     "cancelled": "el broker canceló el consumo de {} sin decir por qué: quizá se borró la cola, o"
@@ -126,9 +124,9 @@ class QueuesDiffer(BrokerRefuses):
     these queues, with other settings."""
 
     def __init__(self, said: dict[str, list[str]], are_kits: bool, url: str) -> None:
-        by_difference: dict[str, list[str]] = {}
+        by_difference: dict[tuple[object, ...], list[str]] = {}
         for queue, texts in said.items():
-            by_difference.setdefault(differences(texts).removeprefix(queue), []).append(queue)
+            by_difference.setdefault(tuple(map(_without_name, texts)), []).append(queue)
         clauses = []
         for first, *others in by_difference.values():
             clauses.append(differences(said[first]))
@@ -142,7 +140,7 @@ class QueuesDiffer(BrokerRefuses):
             )
         text = "; ".join(clauses)
         # The text of another kind of broker does not begin with the queue's name.
-        if text.startswith(tuple(said)):
+        if parse_difference(next(iter(said.values()))[0]):
             text = f"La cola {text}"
         super().__init__(console.clean(f"{text}. {advice}"), "arguments", url)
 
@@ -189,23 +187,25 @@ def _reply_text(cause: BaseException) -> str:
 
 def _describe_no_broker(urls: tuple[str, ...], cause: BaseException | None) -> str:
     """Return the sentence for a script that has never been able to connect."""
-    if cause and (limit := reached_limit(cause)):
-        return f"El broker de {endpoints(urls)} no admite otra conexión: {limit}. {LIMIT_ADVICE}"
+    where = endpoints(urls)
+    code = advice_code(cause, urls) if cause else "no_broker"
+    if cause and code == "limit":
+        return f"El broker de {where} no admite otra conexión: {describe(cause)}. {ADVICE[code]}"
     why = f" ({describe(cause)})" if cause else ""
-    what_to_do = advice(cause, urls) if cause else NO_BROKER_ADVICE
-    if what_to_do in (VHOST_ADVICE, TLS_ADVICE):
-        return f"El broker de {endpoints(urls)} no deja entrar{why}. {what_to_do}"
-    if what_to_do != NO_BROKER_ADVICE:
-        return f"No se puede usar el broker de {endpoints(urls)}{why}. {what_to_do}"
-    return f"No hay broker en {endpoints(urls)}{why}. {NO_BROKER_ADVICE}"
+    if code in ("vhost_down", "tls"):
+        return f"El broker de {where} no deja entrar{why}. {ADVICE[code]}"
+    if code == "no_broker":
+        return f"No hay broker en {where}{why}. {ADVICE[code]}"
+    return f"No se puede usar el broker de {where}{why}. {ADVICE[code]}"
 
 
 def _describe_lost_connection(cause: BaseException) -> str:
     """Return the sentence for a script that has lost its connection, and does not reconnect."""
-    if limit := reached_limit(cause):
-        return f"El broker no admite más: {limit}. {LIMIT_ADVICE}"
-    if advice(cause) == _DURABLE_ADVICE:
-        return _DURABLE_ADVICE
+    code = advice_code(cause)
+    if code == "limit":
+        return f"El broker no admite más: {describe(cause)}. {ADVICE[code]}"
+    if code == "not_durable":
+        return ADVICE[code]
     if reply_text := _channel_close_reason(root_cause(cause)):
         return f"El broker cerró el canal ({reply_text}): corrige lo que dice y repite el comando."
     if isinstance(cause, ChannelLost) and cause.code == "cancelled":
@@ -213,8 +213,8 @@ def _describe_lost_connection(cause: BaseException) -> str:
             f"La lectura no ha terminado, porque {describe(cause)}. Mira cómo están las colas con"
             " python setup_queues.py --show text."
         )
-    if advice(cause) not in (NO_BROKER_ADVICE, _SHUTDOWN_ADVICE):
-        return f"Se perdió la conexión con el broker ({describe(cause)}). {advice(cause)}"
+    if code not in ("no_broker", "shutdown"):
+        return f"Se perdió la conexión con el broker ({describe(cause)}). {ADVICE[code]}"
     is_alarm = type(root_cause(cause)).__name__ == "ConnectionBlockedTimeout"
     what_to_do = (
         "libera memoria o disco en su equipo; rabbitmq-diagnostics alarms dice cuál falta"
@@ -233,24 +233,25 @@ def _channel_close_reason(cause: Any) -> str:
     return ""
 
 
-def advice(error: BaseException, urls: Iterable[str] = ()) -> str:
-    """Return what to do when no connection to these URLs could be opened."""
-    if _VHOST_DOWN.search(str(root_cause(error))):
-        return VHOST_ADVICE
-    if reached_limit(error):
-        return LIMIT_ADVICE
-    if describe(error) == CUT_OFF and any(
+def advice_code(error: BaseException, urls: Iterable[str] = ()) -> AdviceCode:
+    """Return which of ADVICE helps when no connection to these URLs could be opened."""
+    cause = root_cause(error)
+    if reached_limit(cause):
+        return "limit"
+    if _VHOST_DOWN.search(str(cause)):
+        return "vhost_down"
+    if _describe_known(cause) is None and any(
         broker.scheme == "amqp" and speaks_tls(broker.address) for broker in map(BrokerUrl, urls)
     ):
-        return TLS_ADVICE
-    if needs_restart(error):
-        return _RESTART_ADVICE
-    reply_text = _reply_text(root_cause(error))
+        return "tls"
+    if needs_restart(cause):
+        return "restart"
+    reply_text = _reply_text(cause)
     if "transient_nonexcl_queues" in reply_text:
-        return _DURABLE_ADVICE
-    if describe(error) == _SHUTTING_DOWN:
-        return _SHUTDOWN_ADVICE
-    return _BROKER_ERROR_ADVICE if reply_text else NO_BROKER_ADVICE
+        return "not_durable"
+    if _is_shutdown(cause):
+        return "shutdown"
+    return "broker_error" if reply_text else "no_broker"
 
 
 def needs_restart(error: BaseException) -> bool:
@@ -412,6 +413,12 @@ def parse_difference(text: str) -> Difference | None:
     )
 
 
+def _without_name(text: str) -> Difference | str:
+    """Return what is equal for two queues that differ in the same way."""
+    parsed = parse_difference(text)
+    return parsed._replace(name="") if parsed else text
+
+
 def difference(text: str) -> str:
     """Translate and shorten the broker's text for an inequivalent declaration (406)."""
     parsed = parse_difference(text)
@@ -441,7 +448,12 @@ def differences(texts: list[str]) -> str:
 
 def describe(error: BaseException) -> str:
     """Return what went wrong, in a few Spanish words."""
-    cause = root_cause(error)
+    known = _describe_known(root_cause(error))
+    return "la conexión se cortó" if known is None else known
+
+
+def _describe_known(cause: BaseException) -> str | None:
+    """Return None if all that is known is that the connection was cut off."""
     class_name = type(cause).__name__  # This module does not import pika's classes.
     reply_text = _reply_text(cause)
     if limit := reached_limit(cause):
@@ -454,13 +466,16 @@ def describe(error: BaseException) -> str:
     if reason := _channel_close_reason(cause):
         return f"el broker cerró el canal: {reason}"
     if isinstance(cause, ChannelLost):
-        return LOST[cause.code].format(console.clean(cause.about)) if cause.code else str(cause)
+        return _LOST[cause.code].format(console.clean(cause.about)) if cause.code else str(cause)
     if class_name == "AMQPHeartbeatTimeout":
         return "el broker dejó de responder a los heartbeats"
     if class_name == "ConnectionBlockedTimeout":
         return "el broker no admite mensajes: tiene una alarma de memoria o de disco"
-    if class_name == "ConnectionClosedByBroker" and getattr(cause, "reply_code", 0) == 320:
-        return _describe_forced_close(reply_text)
+    if _is_shutdown(cause):
+        return "el broker se está apagando"
+    if _is_forced_close(cause):
+        reason = reply_text.removeprefix("CONNECTION_FORCED - ")
+        return "alguien cerró la conexión desde el broker" + f" («{reason}»)" * bool(reason)
     if reply_text:
         return f"el broker cerró la conexión: {console.clean(reply_text)}"
     if isinstance(cause, ConnectionRefusedError):
@@ -475,12 +490,14 @@ def describe(error: BaseException) -> str:
         return "no se encuentra el nombre del servidor"
     if isinstance(cause, TimeoutError) or "Timeout" in class_name:
         return "no responde a tiempo"
-    return _OS_ERROR_REASONS.get(getattr(cause, "errno", None) or 0, CUT_OFF)
+    return _OS_ERROR_REASONS.get(getattr(cause, "errno", None) or 0)
 
 
-def _describe_forced_close(text: str) -> str:
-    """Describe CONNECTION_FORCED, which comes from a shutdown or from an administrator."""
-    reason = console.clean(text).removeprefix("CONNECTION_FORCED - ")
-    if "reason 'shutdown'" in reason:
-        return _SHUTTING_DOWN
-    return "alguien cerró la conexión desde el broker" + f" («{reason}»)" * bool(reason)
+def _is_forced_close(cause: BaseException) -> bool:
+    """Return whether a shutdown or an administrator has closed the connection."""
+    is_close = type(cause).__name__ == "ConnectionClosedByBroker"
+    return is_close and getattr(cause, "reply_code", 0) == _CONNECTION_FORCED
+
+
+def _is_shutdown(cause: BaseException) -> bool:
+    return _is_forced_close(cause) and "reason 'shutdown'" in _reply_text(cause)

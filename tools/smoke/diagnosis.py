@@ -73,8 +73,9 @@ def explain_connection_error(error: BaseException, url: str) -> Finding:
         return limit
     if isinstance(refused := refusal(error, url), BrokerRefuses):
         return Finding(FAILED, "login", problems.sentence(refused))
-    advice = problems.advice(error, [url])
-    if advice == problems.NO_BROKER_ADVICE:  # this broker may be on any machine
+    code = problems.advice_code(error, [url])
+    advice = problems.ADVICE[code]
+    if code == "no_broker":  # this broker may be on any machine
         advice = "Revisa la dirección y el puerto, y mira si ese nodo está en marcha."
     return Finding(FAILED, "unreachable", problems.describe(error), advice)
 
@@ -107,7 +108,7 @@ def explain_step_error(error: BaseException, troubles: ProblemLogHandler, alarm:
         return Finding(FAILED, "timeout", "una cola no admite la copia del mensaje", READ_THE_LOG)
     if isinstance(error, TimeoutError | NotConfirmed):
         return Finding(FAILED, "timeout", "el broker no completó este paso a tiempo", READ_THE_LOG)
-    advice = problems.advice(error) if problems.needs_restart(error) else READ_THE_LOG
+    advice = problems.ADVICE["restart"] if problems.needs_restart(error) else READ_THE_LOG
     return Finding(FAILED, "lost", problems.describe(error), advice)
 
 
@@ -125,7 +126,7 @@ def is_refusal_about_queue(reply_text: str) -> bool:
 
 def _explain_reached_limit(error: BaseException) -> Finding | None:
     if limit := problems.reached_limit(error):
-        return Finding(FAILED, "limit", limit, problems.LIMIT_ADVICE)
+        return Finding(FAILED, "limit", limit, problems.ADVICE["limit"])
     return None
 
 
