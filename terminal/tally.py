@@ -14,8 +14,9 @@ from terminal.broker.class_vhost import in_class
 from terminal.cli import EXIT_BAD_DATA, EXIT_NO_BROKER, EXIT_OK, EXIT_PARTLY, SETTINGS, paced
 from terminal.config import CLASS_VHOST, EXCHANGE, EXCHANGE_TYPE, TOPOLOGY_FILE
 from terminal.console import format_number
+from terminal.sentences.causes import ADVICE
 from terminal.sentences.listening import advice_on_last_problem
-from terminal.sentences.problems import ADVICE, sentence
+from terminal.sentences.problems import sentence
 from terminal.urls import BrokerUrl
 
 LINES_AT_MOST = 20  # With more events, one progress line replaces their lines.

@@ -22,7 +22,7 @@ from common.plumbing.channels import Channel, Connection
 from terminal.config import Settings
 from terminal.management import ManagementClient, segment
 from terminal.ownership import Declaration, Probe, main_queue
-from terminal.sentences.problems import (
+from terminal.sentences.declarations import (
     ALTERNATE_ADVICE,
     difference,
     differences,

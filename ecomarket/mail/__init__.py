@@ -26,8 +26,8 @@ from ecomarket.mail._account import SmtpCredentials
 from ecomarket.mail._format import Compose, message_for
 from ecomarket.mail._format import as_text as as_text
 from terminal.config import SMTP_PORTS, ConfigError, dotenv, parse_ca_file, split_sender
+from terminal.sentences.causes import describe
 from terminal.sentences.certificates import describe_certificate_error
-from terminal.sentences.problems import describe
 from terminal.urls import LOCAL_HOSTS, masked
 
 SENDER = "bienvenida@ecomarket.example"

@@ -9,7 +9,7 @@ from common.errors import FatalError, NotConfirmed
 from terminal.config import EXCHANGE_TYPE, TOPOLOGY_FILE
 from terminal.config.url_parts import NAME_BYTES
 from terminal.console import format_number
-from terminal.sentences import mistakes, problems
+from terminal.sentences import causes, mistakes, problems
 from terminal.urls import masked
 
 SENTENCES = {  # by the code of the log record
@@ -47,7 +47,7 @@ _ADVICE = {  # by the code of the advice
     "prefetch": "Si los eventos tardan, prueba con un --prefetch menor.",
     "alarm": "Libera memoria o disco en su equipo: rabbitmq-diagnostics alarms dice cuál de los dos"
     " falta.",
-} | problems.ADVICE
+} | causes.ADVICE
 QUEUES_GONE = "El exchange no tiene ninguna cola: se declaran de nuevo las del kit."
 _NO_BINDING = 'Ningún enlace coincide con la clave "{0}": se declaran de nuevo las colas del kit.'
 NO_QUEUE = "Ninguna cola lo recibe."
@@ -116,13 +116,13 @@ class Printer(logging.Handler):
         self, code: str, cause: BaseException, record: logging.LogRecord
     ) -> None:
         advice_code = ""
-        if code == "unreachable" or problems.needs_restart(cause):  # Waiting may not help.
+        if code == "unreachable" or causes.needs_restart(cause):  # Waiting may not help.
             urls = [record.broker] if hasattr(record, "broker") else []
-            advice_code = problems.advice_code(cause, urls)
+            advice_code = causes.advice_code(cause, urls)
         elif getattr(cause, "code", "") in ("unacked", "cancelled"):
             advice_code = "prefetch"
-        self.advice_code = advice_code or problems.advice_code(cause)
-        sentence = partial(SENTENCES[code].format, why=problems.describe(cause))
+        self.advice_code = advice_code or causes.advice_code(cause)
+        sentence = partial(SENTENCES[code].format, why=causes.describe(cause))
         if advice_code and advice_code not in self._advised:
             self._advised.add(advice_code)
             self._print(sentence(advice=f"{_ADVICE[advice_code]} "), record, may_repeat=True)

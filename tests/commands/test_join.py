@@ -16,7 +16,7 @@ import pytest
 import kit as kit_script
 from terminal import config
 from terminal.config.url_parts import MANAGEMENT_PORT
-from terminal.sentences import problems
+from terminal.sentences import causes
 from tests.support.kit import Kit
 from tests.support.other_host import OtherHost
 from tests.support.paths import ROOT, WINDOWS, copy_packages
@@ -216,7 +216,7 @@ def test_a_broker_without_tls_is_told(laptop, broker):
 
 
 def test_a_port_that_closes_without_answering_tls_is_told_the_same():
-    assert "ahí no se habla TLS" in problems.describe(ssl.SSLEOFError())
+    assert "ahí no se habla TLS" in causes.describe(ssl.SSLEOFError())
 
 
 def test_the_page_of_a_classroom_on_another_port_is_written_and_forgotten(

@@ -11,7 +11,7 @@ from common.consuming import subscriber
 from common.plumbing.refusals import refusal
 from terminal.broker.greeting import read_greeting
 from terminal.management import ManagementClient
-from terminal.sentences.problems import describe
+from terminal.sentences.causes import describe
 from tests.support.accounts import clear_limit, own_user, set_limit
 from tests.support.refusals import DEAD, EMAIL, PUBLISHER, SETUP, USER, assert_refused
 

@@ -11,7 +11,7 @@ from pathlib import Path
 from pika.exceptions import AMQPError
 
 from terminal import cli, config, console
-from terminal.sentences.problems import describe
+from terminal.sentences.causes import describe
 from tools.brokers.base import NoBroker
 from tools.judge import brokers, progress, submission
 from tools.judge.display import JUDGED_AS_COURSE_NOTICE, print_evidence

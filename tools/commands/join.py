@@ -89,17 +89,17 @@ def log_in(settings: config.Settings, url: str) -> None:
     from common.connection import open_connection
     from common.errors import BrokerUnavailable
     from common.plumbing.refusals import LOST, refusal
-    from terminal.sentences import problems
+    from terminal.sentences import causes
 
     try:
         breakable(lambda: open_connection(url, settings.ca_file).close())
     except LOST as error:
-        if problems.reached_limit(error):
+        if causes.reached_limit(error):
             raise BrokerUnavailable("no broker answers", "unreachable", (url,)) from error
         if problem := explain_login_error(url, repr(error)):
             raise config.ConfigError(problem) from None
         raise refusal(error, url) or BrokerUnreachable(
-            f"No se puede entrar en el broker de {endpoints([url])}: {problems.describe(error)}."
+            f"No se puede entrar en el broker de {endpoints([url])}: {causes.describe(error)}."
         ) from None
 
 

@@ -7,7 +7,7 @@ from statistics import median
 from pika.exceptions import AMQPChannelError, AMQPError
 
 from common.exchange import topology
-from terminal.sentences.problems import describe
+from terminal.sentences.causes import describe
 from tools.brokers.node import NodeError
 from tools.judge import address
 from tools.judge._driver import collect_evidence, end_program_and_explain_error, open_harness

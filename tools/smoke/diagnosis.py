@@ -11,7 +11,7 @@ from common import RETURN
 from common.errors import BrokerRefuses, MessageRefused, NotConfirmed, root_cause
 from common.plumbing.refusals import refusal
 from terminal.broker.greeting import Greeting
-from terminal.sentences import problems
+from terminal.sentences import causes, problems
 from tools.brokers.readiness import diagnose_alarm
 
 READ_THE_LOG = "Mira el log del broker, y rabbitmq-diagnostics cluster_status."
@@ -73,11 +73,11 @@ def explain_connection_error(error: BaseException, url: str) -> Finding:
         return limit
     if isinstance(refused := refusal(error, url), BrokerRefuses):
         return Finding(FAILED, "login", problems.sentence(refused))
-    code = problems.advice_code(error, [url])
-    advice = problems.ADVICE[code]
+    code = causes.advice_code(error, [url])
+    advice = causes.ADVICE[code]
     if code == "no_broker":  # this broker may be on any machine
         advice = "Revisa la dirección y el puerto, y mira si ese nodo está en marcha."
-    return Finding(FAILED, "unreachable", problems.describe(error), advice)
+    return Finding(FAILED, "unreachable", causes.describe(error), advice)
 
 
 def explain_step_error(error: BaseException, troubles: ProblemLogHandler, alarm: str) -> Finding:
@@ -108,8 +108,8 @@ def explain_step_error(error: BaseException, troubles: ProblemLogHandler, alarm:
         return Finding(FAILED, "timeout", "una cola no admite la copia del mensaje", READ_THE_LOG)
     if isinstance(error, TimeoutError | NotConfirmed):
         return Finding(FAILED, "timeout", "el broker no completó este paso a tiempo", READ_THE_LOG)
-    advice = problems.ADVICE["restart"] if problems.needs_restart(error) else READ_THE_LOG
-    return Finding(FAILED, "lost", problems.describe(error), advice)
+    advice = causes.ADVICE["restart"] if causes.needs_restart(error) else READ_THE_LOG
+    return Finding(FAILED, "lost", causes.describe(error), advice)
 
 
 def explain_old_broker(greeting: Greeting) -> Finding:
@@ -125,8 +125,8 @@ def is_refusal_about_queue(reply_text: str) -> bool:
 
 
 def _explain_reached_limit(error: BaseException) -> Finding | None:
-    if limit := problems.reached_limit(error):
-        return Finding(FAILED, "limit", limit, problems.ADVICE["limit"])
+    if limit := causes.reached_limit(error):
+        return Finding(FAILED, "limit", limit, causes.ADVICE["limit"])
     return None
 
 
