@@ -43,7 +43,7 @@ from ..errors import (
 )
 from ..plumbing.channels import Channel
 from ..plumbing.locations import deepest_user_frame, format_frame_location
-from ..plumbing.process import call_after_fork, stop_on_signals
+from ..plumbing.process import call_after_fork, call_on_signal
 from ..plumbing.refusals import LOST, unavailable
 from ..plumbing.waiting import POLL_S
 from ..publishing.channel import ConfirmedChannel
@@ -190,7 +190,7 @@ class Subscriber:
         Raises:
             The errors of basic_consume(), and a FatalError that the handler raises.
         """
-        with stop_on_signals(self.stop), self:
+        with call_on_signal(self.stop), self:
             for delivery in self.basic_consume(queue, prefetch_count):
                 self.delivery = delivery
                 try:

@@ -33,7 +33,7 @@ from ..errors import (
     is_debugger_quit,
     require_result,
 )
-from ..plumbing.process import call_after_fork, stop_on_signals
+from ..plumbing.process import call_after_fork, call_on_signal
 from ..plumbing.waiting import InterruptibleEvent
 from ..publishing.confirms import CONFIRM_TIMEOUT_S, ConfirmLoop
 from ..publishing.message import ACK, NACK, RETURN, Message
@@ -154,7 +154,7 @@ class OutboxSender:
         Raises:
             FatalError: Only a person can help, as with a wrong password (BrokerRefuses).
         """
-        with stop_on_signals(self.stop):
+        with call_on_signal(self.stop):
             self._send_until_stopped(raise_fatal_errors=True)
 
     def stop(self, *_: object) -> None:

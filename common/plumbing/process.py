@@ -3,33 +3,42 @@
 import os
 import signal
 import threading
-from collections.abc import Callable, Iterator
-from contextlib import ExitStack, contextmanager
+from collections.abc import Callable
+from contextlib import ExitStack
 from typing import Any
 from weakref import WeakKeyDictionary
 
+# SIGBREAK exists on Windows only.
+STOP_SIGNALS = [one for one in signal.Signals if one.name in ("SIGINT", "SIGTERM", "SIGBREAK")]
 # This maps each object to the method that a forked child calls on it. It keeps no object alive.
 _after_fork_callbacks: WeakKeyDictionary[object, Callable[[Any], None]] = WeakKeyDictionary()
 
 
-@contextmanager
-def stop_on_signals(stop: Callable[[], None]) -> Iterator[None]:
-    """Within the block, call stop() at the first Ctrl-C or SIGTERM.
+def call_on_signal(stop: Callable[[], object], every_time: bool = False) -> ExitStack:
+    """Call stop() at Ctrl-C or SIGTERM, until the returned stack is closed.
 
-    The first signal also restores the previous handlers, so a second one has its usual effect.
+    Without `every_time`, the first signal also restores the previous handlers, so a second one has
+    its usual effect.
     """
+    restore = ExitStack()
 
     def on_signal(*_: object) -> None:
-        restore.close()
+        if not every_time:
+            restore.close()
         stop()
 
-    with ExitStack() as restore:
-        if threading.current_thread() is threading.main_thread():  # Only it gets signals.
-            for number in signal.Signals:
-                if number.name in ("SIGINT", "SIGTERM", "SIGBREAK"):
-                    previous = signal.signal(number, on_signal) or signal.SIG_DFL
-                    restore.callback(signal.signal, number, previous)
-        yield
+    for number in STOP_SIGNALS:
+        set_signal_handler(number, on_signal, restore)
+    return restore
+
+
+def set_signal_handler(
+    number: int, handler: Callable[..., object] | int, restore: ExitStack
+) -> None:
+    """Handle a signal until `restore` is closed. On any but the main thread, do nothing."""
+    if threading.current_thread() is threading.main_thread():  # Only it gets signals.
+        previous = signal.signal(number, handler) or signal.SIG_DFL  # None: it was not Python's.
+        restore.callback(signal.signal, number, previous)
 
 
 def call_after_fork(method: Any) -> None:

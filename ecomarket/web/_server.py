@@ -13,7 +13,7 @@ from contextlib import ExitStack, contextmanager, suppress
 from typing import Any
 
 from terminal import console
-from common.plumbing.process import stop_on_signals
+from common.plumbing.process import call_on_signal
 from ecomarket.web._handler import Handler, print_request_error
 from ecomarket.web._messages import Routes
 from terminal.config import ConfigError
@@ -31,7 +31,7 @@ def serving(host: str, port: int, routes: Routes) -> Iterator[str]:
 
     Ctrl-C and SIGTERM leave the block and exit with 0, unless the block handles them itself. Raises
     ConfigError if the server cannot listen there."""
-    with console.in_background(), stop_on_signals(sys.exit), ExitStack() as servers:
+    with console.in_background(), call_on_signal(sys.exit), ExitStack() as servers:
         port = servers.enter_context(
             _serve_in_thread(_bind_server(host, port, routes))
         ).server_address[1]

@@ -14,17 +14,13 @@ from contextlib import ExitStack
 from typing import Any
 
 from terminal import console
+from common.plumbing.process import STOP_SIGNALS, call_on_signal, set_signal_handler
 
 EXIT_OK = 0
 EXIT_INTERRUPTED = 130
 EXIT_TERMINATED = 143  # what a shell reports for a process that SIGTERM has ended
 SLOW_STOP_S = 1  # If stopping takes longer, SLOW_STOP is printed.
 SLOW_STOP = "Terminando lo que está en curso. Otro Ctrl-C lo corta; nada se pierde."
-SIGNALS = [
-    getattr(signal, name)
-    for name in ("SIGINT", "SIGTERM", "SIGBREAK")
-    if hasattr(signal, name)  # SIGBREAK exists on Windows only
-]
 
 
 def is_interactive() -> bool:
@@ -48,7 +44,7 @@ def stop_on_signals(
     the first signal, whatever it is waiting for."""
     undo = ExitStack()
 
-    def on_signal(*_: object) -> None:
+    def on_signal() -> None:
         if runner.stop_wanted and owns_process():
             try:
                 before_exit()
@@ -67,25 +63,18 @@ def stop_on_signals(
         timer.start()
         undo.callback(timer.cancel)
 
-    for number in SIGNALS:
-        _install_signal_handler(number, on_signal, undo)
+    undo.enter_context(call_on_signal(on_signal, every_time=True))
     return undo
 
 
 def signals_of_a_script() -> ExitStack:
     """Let SIGTERM end the script, and restore each handler when the returned stack is closed."""
     undo = ExitStack()
-    for number in SIGNALS:
-        _install_signal_handler(number, signal.getsignal(number), undo)
+    for number in STOP_SIGNALS:
+        # It is None if the handler was not set from Python, and then it cannot be restored.
+        if (handler := signal.getsignal(number)) is not None:
+            set_signal_handler(number, handler, undo)
     # The first process of a container ignores each signal for which it has no handler.
     if os.getpid() == 1 and signal.getsignal(signal.SIGTERM) == signal.SIG_DFL:
-        _install_signal_handler(signal.SIGTERM, lambda *_: os._exit(EXIT_TERMINATED), undo)
+        set_signal_handler(signal.SIGTERM, lambda *_: os._exit(EXIT_TERMINATED), undo)
     return undo
-
-
-def _install_signal_handler(number: int, handler: Callable | int | None, undo: ExitStack) -> None:
-    # It is None if the handler was not set from Python, and then it cannot be restored.
-    previous = signal.getsignal(number)
-    if previous is not None and threading.current_thread() is threading.main_thread():
-        signal.signal(number, handler)
-        undo.callback(signal.signal, number, previous)
