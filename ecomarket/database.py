@@ -22,8 +22,6 @@ from terminal.config import KitError
 NO_DATA_LOST = "Lo que ya estaba en el broker o en STATE_DIR no se pierde."
 _LOCK_TIMEOUT_S = 2  # how long a request waits while another program writes
 _CHECKPOINT_INTERVAL_S = 1
-_COUNTS_TABLE = """PRAGMA temp_store = MEMORY;
-CREATE TEMP TABLE row_counts (name TEXT PRIMARY KEY, total INTEGER, data_version INTEGER);"""
 _ADVICE = {
     "disk is full": "el disco está lleno: libera espacio",
     "image is malformed": "está dañado: apártalo, sin borrarlo,",
@@ -114,7 +112,7 @@ class Database:
                 self._path, timeout=_LOCK_TIMEOUT_S, isolation_level=None, check_same_thread=False
             )
             self._db.executescript("PRAGMA synchronous = FULL; PRAGMA fullfsync = ON;")
-            self._db.executescript(_COUNTS_TABLE + tables)
+            self._db.executescript(tables)
         if self._file:
             self._file.record_file_identity()
 
@@ -150,7 +148,6 @@ class Database:
         with self._lock:
             with state_errors(self._path):
                 self._require_usable_file()
-                self._drop_counts_if_file_has_triggers()
                 self._db.execute("BEGIN")
             changes_before = self._db.total_changes
             try:
@@ -177,37 +174,9 @@ class Database:
             self._require_usable_file()
 
     def count(self, table: str) -> int:
-        """Return the number of rows, at the same cost for any number. Call it in a transaction.
-
-        count(*) reads the whole table, so it runs once, and temporary triggers keep its result up
-        to date. They miss what another program commits, but that changes data_version."""
-        count_all = f'SELECT count(*) FROM main."{table}"'
-        kept = "SELECT total FROM temp.row_counts WHERE name = ? AND data_version = ?"
+        """Return the number of rows of a table. Call it in a transaction."""
         with self._lock:
-            if self._drop_counts_if_file_has_triggers():
-                return self._db.execute(count_all).fetchone()[0]
-            [version] = self._db.execute("PRAGMA data_version").fetchone()
-            if row := self._db.execute(kept, [table, version]).fetchone():
-                return row[0]
-            self._db.execute("PRAGMA recursive_triggers = ON")  # to see what a REPLACE deletes
-            for statement, change in ("INSERT", "+ 1"), ("DELETE", "- 1"):
-                self._db.execute(
-                    f'CREATE TEMP TRIGGER IF NOT EXISTS "count {statement} {table}"'
-                    f' AFTER {statement} ON main."{table}" BEGIN'
-                    f" UPDATE row_counts SET total = total {change} WHERE name = '{table}'; END"
-                )
-            [total] = self._db.execute(count_all).fetchone()
-            self._db.execute("REPLACE INTO row_counts VALUES (?, ?, ?)", [table, total, version])
-            return total
-
-    def _drop_counts_if_file_has_triggers(self) -> bool:
-        """Return whether it has. recursive_triggers would change what the user's triggers do."""
-        query = "SELECT 1 FROM main.sqlite_master WHERE type = 'trigger'"
-        if not self._db.execute(query).fetchall():
-            return False
-        self._db.execute("PRAGMA recursive_triggers = OFF")
-        self._db.execute("DELETE FROM temp.row_counts")
-        return True
+            return self._db.execute(f'SELECT count(*) FROM "{table}"').fetchone()[0]
 
     def _require_usable_file(self) -> None:
         """Raise StateError if the file is closed or gone.
