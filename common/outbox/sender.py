@@ -6,7 +6,7 @@ data, so that both exist or neither does. OutboxSender publishes the rows, in ro
 A row is deleted only after its confirm. One that cannot be sent stays, and the others go on.
 Each row is in one of these states, and one method takes it there:
 
-    new          read() has returned it                                     _send_due_rows()
+    new          read() has returned it                                     send_due_rows()
     held back    its HeldRowGroup says why it waits, and for how long       _hold_failed_row()
     confirmed    the broker has it, and delete() has not yet succeeded      _mark_confirmed()
     deleted      the next read() must not return it                         _delete_confirmed()
@@ -183,7 +183,7 @@ class OutboxSender:
             while not self._is_stopping():
                 self._woken.clear()
                 try:
-                    if not self._send_due_rows():
+                    if not self.send_due_rows():
                         self._sleep_unless_woken(IDLE_S + IDLE_S_PER_ROW * self._staying)
                 except Exception as error:
                     if is_debugger_quit(error):
@@ -200,7 +200,7 @@ class OutboxSender:
             if self._woken.wait(IDLE_S):
                 return
 
-    def _send_due_rows(self) -> bool:
+    def send_due_rows(self) -> bool:
         """Publish the oldest rows that are due. Return whether more rows may be waiting."""
         self._delete_confirmed()
         # read() always returns the oldest rows, including those that are held back. Asking for

@@ -39,7 +39,7 @@ class _LockingOutboxSender(OutboxSender):
         )
         self._lock_path = path.with_name(f"{path.name}-sender")
 
-    def _send_due_rows(self) -> bool:
+    def send_due_rows(self) -> bool:
         with closing(sqlite3.connect(self._lock_path, timeout=LOCK_POLL_S)) as lock:
             try:
                 lock.executescript("PRAGMA journal_mode = MEMORY; BEGIN IMMEDIATE;")
@@ -47,7 +47,7 @@ class _LockingOutboxSender(OutboxSender):
                 if is_lock_error(error):
                     return False
                 raise problem(self._lock_path, error) from None
-            return super()._send_due_rows()
+            return super().send_due_rows()
 
 
 @contextmanager

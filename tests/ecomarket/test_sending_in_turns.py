@@ -34,7 +34,7 @@ def test_a_second_sender_leaves_a_row_that_the_first_has_not_deleted_yet(
     monkeypatch.setattr(follow_ups, "_delete_events", delete_late)
     with follow_ups.run_outbox_sender(kit.settings, path, "t"), closing(second._loop):
         assert is_confirmed.wait(WAIT_S)
-        second._send_due_rows()
+        second.send_due_rows()
         may_delete.set()
     assert [properties.message_id for properties, _ in kit.messages("email_queue")] == ["a"]
 
@@ -44,5 +44,5 @@ def test_somebodys_file_in_place_of_the_lock_is_named_and_kept(kit, tmp_path):
     notes.write_bytes(b"mis notas" * 99)
     sender = follow_ups._LockingOutboxSender(kit.settings, tmp_path / "loyalty.db", "t")
     with pytest.raises(StateError, match="db-sender: no es una base de datos"):
-        sender._send_due_rows()
+        sender.send_due_rows()
     assert notes.read_bytes() == b"mis notas" * 99
