@@ -5,6 +5,7 @@ from argparse import Namespace
 from pathlib import Path
 
 from pika.exceptions import ChannelClosedByBroker
+from pika.spec import PRECONDITION_FAILED
 
 from terminal import cli, console
 from admin.dead_letters import safe_reading
@@ -75,7 +76,7 @@ def _require_dead_letter_queue(connection: Connection, settings: Settings) -> No
     try:  # The queue exists, so declaring it only compares the arguments.
         declare_queue(connection.channel(), Queue(queue, dead_letter_arguments(settings)))
     except ChannelClosedByBroker as refusal:
-        if refusal.reply_code != 406:  # PRECONDITION_FAILED
+        if refusal.reply_code != PRECONDITION_FAILED:
             raise
         raise NoDeadLetterQueue(settings) from None
 

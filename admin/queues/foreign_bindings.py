@@ -3,6 +3,7 @@
 from contextlib import suppress
 
 from pika.exceptions import ChannelClosedByBroker
+from pika.spec import PRECONDITION_FAILED
 
 from terminal import console
 from admin.queues.inspection import API_ERRORS, ask
@@ -11,8 +12,6 @@ from common.plumbing.channels import Connection
 from terminal.config import KitError, Settings
 from terminal.management import ManagementClient, segment
 from terminal.urls import BrokerUrl
-
-PRECONDITION_FAILED = 406
 
 
 def bound_to_exchange(settings: Settings) -> list[str]:

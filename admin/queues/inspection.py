@@ -12,6 +12,7 @@ from typing import Any
 from urllib.error import HTTPError
 
 from pika.exceptions import ChannelClosedByBroker
+from pika.spec import ACCESS_REFUSED, NOT_FOUND, RESOURCE_LOCKED
 
 from terminal import console
 from admin.queues import other_queues, policies, transit
@@ -30,9 +31,6 @@ from terminal.sentences.problems import (
 )
 from terminal.urls import BrokerUrl
 
-NOT_FOUND = 404
-ACCESS_REFUSED = 403
-RESOURCE_LOCKED = 405
 TYPES_WITH_KEYS = "direct", "topic"  # The other types of exchange do not route by a binding's key.
 # What urllib raises, and what reading the answer of some other web server raises
 API_ERRORS = (OSError, HTTPException, ValueError, LookupError, TypeError, AttributeError, re.error)

@@ -7,6 +7,13 @@ import pika
 from pika import exceptions
 from pika.adapters.utils.connection_workflow import AMQPConnectorException
 from pika.exceptions import ChannelClosedByBroker
+from pika.spec import (
+    ACCESS_REFUSED,
+    COMMAND_INVALID,
+    NOT_ALLOWED,
+    PRECONDITION_FAILED,
+    RESOURCE_LOCKED,
+)
 
 from .. import errors
 from ..errors import BrokerRefuses, BrokerUnavailable, ChannelLost, MessageRefused, root_cause
@@ -17,12 +24,6 @@ from .urls import without_login
 # These errors mean that a connection or a channel is lost. OSError includes TimeoutError.
 LOST = (exceptions.AMQPError, AMQPConnectorException, OSError)
 
-# These are the reply codes of AMQP that decide whether a new connection can help.
-_ACCESS_REFUSED = 403
-_RESOURCE_LOCKED = 405
-_PRECONDITION_FAILED = 406
-_COMMAND_INVALID = 503
-_NOT_ALLOWED = 530
 # One reply code has many causes, which only the text from RabbitMQ or LavinMQ tells apart.
 # This text says that a limit is reached for now, so a later connection may succeed.
 LIMIT = re.compile(
@@ -37,9 +38,7 @@ OF_ARGUMENTS = re.compile(
 # This text says that a queue or an exchange does not exist.
 MISSING = re.compile("no (queue|exchange) '[^']*'")
 # During the handshake, pika gives the reply code only within the text of its error.
-_HANDSHAKE_REFUSED = re.compile(
-    rf"ConnectionClosedByBroker: \(({_ACCESS_REFUSED}|{_NOT_ALLOWED})\)"
-)
+_HANDSHAKE_REFUSED = re.compile(rf"ConnectionClosedByBroker: \(({ACCESS_REFUSED}|{NOT_ALLOWED})\)")
 
 
 def is_programs_own(error: BaseException, connection: pika.Connection | None) -> bool:
@@ -85,7 +84,7 @@ def _refuses_a_publish(reason: ChannelClosedByBroker) -> bool:
     Only a publish and an ack wait for no answer, so the broker objects to one of these two.
     """
     return (
-        reason.reply_code == _PRECONDITION_FAILED
+        reason.reply_code == PRECONDITION_FAILED
         and not OF_AN_ACK.search(reason.reply_text)
         and not LIMIT.search(reason.reply_text)
     )
@@ -98,17 +97,17 @@ def _refusal_code(cause: BaseException) -> str:
     if isinstance(cause, ssl.SSLCertVerificationError):
         return "certificate"
     if isinstance(cause, ChannelClosedByBroker):
-        if cause.reply_code == _RESOURCE_LOCKED or "in exclusive use" in cause.reply_text:
+        if cause.reply_code == RESOURCE_LOCKED or "in exclusive use" in cause.reply_text:
             return "exclusive"
         if OF_ARGUMENTS.search(cause.reply_text):
             return "arguments"
-        return "permission" if cause.reply_code == _ACCESS_REFUSED else ""
-    if getattr(cause, "reply_code", 0) == _COMMAND_INVALID and OF_ARGUMENTS.search(str(cause)):
+        return "permission" if cause.reply_code == ACCESS_REFUSED else ""
+    if getattr(cause, "reply_code", 0) == COMMAND_INVALID and OF_ARGUMENTS.search(str(cause)):
         return "arguments"  # For an unknown type of exchange, 3.10 closes the whole connection.
     if isinstance(cause, exceptions.AuthenticationError):
         return "login"
     if match := _HANDSHAKE_REFUSED.search(repr(cause) + str(cause)):
-        return "login" if int(match[1]) == _ACCESS_REFUSED else "vhost"
+        return "login" if int(match[1]) == ACCESS_REFUSED else "vhost"
     # A handshake that ends without a reply code is no refusal: the broker died just then.
     return ""
 

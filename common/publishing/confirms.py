@@ -18,7 +18,7 @@ from threading import Event, RLock
 from typing import Any
 
 import pika
-from pika.spec import Basic
+from pika.spec import NOT_FOUND, Basic
 
 from ..connection import Broker
 from ..errors import BrokerRefuses, ChannelLost, require_result
@@ -35,7 +35,6 @@ from .message import NACK, Message
 CONFIRM_TIMEOUT_S = 10
 AGAIN_S = 0.5  # the pause before a message is sent again
 _ATTEMPTS_COUNTED_AS_PROGRESS = 2  # the first, and one after a return or a lost connection
-NOT_FOUND = 404  # the code with which the broker closes a channel that publishes to no exchange
 log = logging.getLogger(__name__)
 
 

@@ -9,6 +9,7 @@ from dataclasses import replace
 from urllib.parse import quote
 
 from pika.exceptions import ChannelClosedByBroker
+from pika.spec import ACCESS_REFUSED, NOT_FOUND
 
 from common.connection import connect
 from common.errors import BrokerRefuses
@@ -16,9 +17,6 @@ from common.exchange import EXCHANGE
 from common.plumbing.channels import Connection
 from terminal.config import CLASS_VHOST, TEACHER, ConfigError, Settings, is_of_class
 from terminal.urls import BrokerUrl
-
-ACCESS_REFUSED = 403
-NOT_FOUND = 404
 
 
 def in_class(settings: Settings) -> bool:

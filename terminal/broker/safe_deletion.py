@@ -7,7 +7,8 @@ A purge does not protect a queue that is still being fed, but a policy does. The
 lose messages, and a killed program would leave it behind. So only a virtual host gets it, whose
 deletion takes the policy with it.
 
-Standard library only: the callers bring the connection.
+Standard library only, because `kit.py doctor` imports it before pika is installed. So the callers
+bring the connection, and the reply codes are numbers.
 """
 
 import time

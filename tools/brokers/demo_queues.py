@@ -11,10 +11,11 @@ from contextlib import ExitStack, contextmanager, suppress
 from typing import Any
 
 from pika.exceptions import ChannelClosedByBroker
+from pika.spec import RESOURCE_LOCKED
 
 from terminal import config
 from admin.queues import status
-from admin.queues.inspection import RESOURCE_LOCKED, ask
+from admin.queues.inspection import ask
 from admin.queues.queue_statistics import Management
 from common import exchange
 from common.connection import connect

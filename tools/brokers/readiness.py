@@ -7,10 +7,11 @@ from operator import itemgetter
 from typing import Any
 
 from pika.exceptions import ChannelClosedByBroker
+from pika.spec import ACCESS_REFUSED, NOT_FOUND
 from pika.spec import Connection as Alarm
 
 from admin.queues.findings import FAILED, NOT_CHECKED, OK, WARNING, Finding
-from admin.queues.inspection import ACCESS_REFUSED, API_ERRORS, NOT_FOUND, Inspection, ask
+from admin.queues.inspection import API_ERRORS, Inspection, ask
 from common import exchange
 from common.connection import CLOSE_TIMEOUT_S, connect, open_connection
 from common.plumbing.channels import Connection

@@ -12,6 +12,7 @@ from contextlib import contextmanager
 from dataclasses import replace
 
 from pika.exceptions import ChannelClosedByBroker
+from pika.spec import ACCESS_REFUSED
 
 from common import exchange
 from common.consuming.delivery import Delivery
@@ -224,7 +225,7 @@ def translate_access_refused(queue: str, exchange: str) -> Iterator[None]:
     try:
         yield
     except ChannelClosedByBroker as refusal:
-        if refusal.reply_code != 403:
+        if refusal.reply_code != ACCESS_REFUSED:
             raise
         permission = queue if is_refusal_about_queue(refusal.reply_text) else exchange
         raise PermissionRefused(permission, refusal.reply_text) from refusal
