@@ -16,6 +16,7 @@ from common.plumbing.channels import Connection
 from common.settings import Settings
 from ecomarket import CONSUMERS
 from ecomarket.dead_letters import NoDeadLetterQueue
+from terminal.broker.asking import ask, reply_code
 from terminal.broker.class_vhost import refuse_in_class
 from terminal.config import ConfigError, KitError
 from terminal.config.url_parts import NAME_BYTES
@@ -73,12 +74,13 @@ def _require_dead_letter_queue(connection: Connection, settings: Settings) -> No
             f"La cola {queue} no existe en este vhost, o no puedes usarla: revisa"
             " --queue y RABBITMQ_URL."
         )
-    try:  # The queue exists, so declaring it only compares the arguments.
-        declare_queue(connection.channel(), Queue(queue, dead_letter_arguments(settings)))
-    except ChannelClosedByBroker as refusal:
-        if refusal.reply_code != PRECONDITION_FAILED:
-            raise
-        raise NoDeadLetterQueue(settings) from None
+    wanted = Queue(queue, dead_letter_arguments(settings))
+    # The queue exists, so declaring it only compares the arguments.
+    answer = ask(connection, lambda channel: declare_queue(channel, wanted))
+    if reply_code(answer) == PRECONDITION_FAILED:
+        raise NoDeadLetterQueue(settings)
+    if isinstance(answer, ChannelClosedByBroker):
+        raise answer
 
 
 def _require_known_consumer(connection: Connection, settings: Settings, name: str) -> None:

@@ -6,9 +6,10 @@ from pika.exceptions import ChannelClosedByBroker
 from pika.spec import PRECONDITION_FAILED
 
 from terminal import console
-from admin.queues.inspection import API_ERRORS, ask
+from admin.queues.inspection import API_ERRORS
 from common import exchange
 from common.plumbing.channels import Connection
+from terminal.broker.asking import ask, has_exchange, reply_code
 from terminal.config import KitError, Settings
 from terminal.management import ManagementClient, segment
 from terminal.urls import BrokerUrl
@@ -39,12 +40,11 @@ def must_replace_exchange(connection: Connection, settings: Settings) -> bool:
 
     Raises KitError if it does, and others are known to use it."""
     name = settings.exchange
-    answer = ask(connection, lambda channel: channel.exchange_declare(name, passive=True))
-    if isinstance(answer, ChannelClosedByBroker):
+    if not has_exchange(connection, name):
         return False
     kind = settings.exchange_type
     answer = ask(connection, lambda channel: exchange.declare_exchange(channel, name, kind))
-    differs = getattr(answer, "reply_code", 0) == PRECONDITION_FAILED
+    differs = reply_code(answer) == PRECONDITION_FAILED
     if differs and (others := bound_to_exchange(settings)):
         raise KitError(f"No se borra nada. {_describe_exchange_in_use(name, ', '.join(others))}")
     return differs
@@ -52,13 +52,13 @@ def must_replace_exchange(connection: Connection, settings: Settings) -> bool:
 
 def delete_unused_exchange(connection: Connection, settings: Settings) -> None:
     """Raises KitError if anything is bound to the exchange."""
-    try:
-        connection.channel().exchange_delete(settings.exchange, if_unused=True)
-    except ChannelClosedByBroker as refusal:
-        if refusal.reply_code != PRECONDITION_FAILED:
-            raise
-        in_use = _describe_exchange_in_use(settings.exchange, "colas de otros programas")
-        raise KitError(f"Las colas del kit están borradas. {in_use}") from None
+    name = settings.exchange
+    answer = ask(connection, lambda channel: channel.exchange_delete(name, if_unused=True))
+    if reply_code(answer) == PRECONDITION_FAILED:
+        in_use = _describe_exchange_in_use(name, "colas de otros programas")
+        raise KitError(f"Las colas del kit están borradas. {in_use}")
+    if isinstance(answer, ChannelClosedByBroker):
+        raise answer
 
 
 def _describe_exchange_in_use(name: str, others: str) -> str:

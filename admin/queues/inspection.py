@@ -20,6 +20,7 @@ from admin.queues.findings import FAILED, NOT_CHECKED, WARNING, Finding
 from admin.queues.policies import policy_settings
 from common import exchange
 from common.plumbing.channels import Channel, Connection
+from terminal.broker.asking import SpareChannel, reply_code
 from terminal.config import Settings
 from terminal.management import ManagementClient, segment
 from terminal.ownership import Declaration, Probe, main_queue
@@ -43,19 +44,6 @@ RESET = (
 )
 
 
-def ask(connection: Connection, question: Callable[[Channel], Any]) -> Any:
-    """Return the broker's answer to one question, or its refusal as a ChannelClosedByBroker.
-
-    A refusal closes the channel, so the question gets a channel of its own."""
-    channel = connection.channel()
-    try:
-        answer = question(channel)
-    except ChannelClosedByBroker as refusal:
-        return refusal
-    channel.close()
-    return answer
-
-
 class Inspection:
     """Compares the topology of `settings` with what the broker has.
 
@@ -64,10 +52,10 @@ class Inspection:
     def __init__(self, connection: Connection, settings: Settings) -> None:
         self._connection = connection
         self._settings = settings
-        self._channel = connection.channel()
+        self._spare = SpareChannel(connection)
         self._queues = exchange.topology(settings)
         self._answers = {
-            queue.name: self._try_on_shared_channel(partial(_declare_passively, queue.name))
+            queue.name: self._spare.ask(partial(_declare_passively, queue.name))
             for queue in self._queues
         }
         self.counts = {  # only for the queues that exist
@@ -77,23 +65,9 @@ class Inspection:
         }
         self._listed: dict[str, dict] = {}
 
-    def _try_on_shared_channel(self, question: Callable[[Channel], Any]) -> Any:
-        """Return the result of question(channel), or the ChannelClosedByBroker it raises.
-
-        Unlike ask(), this reuses one channel until the broker closes it, because closing
-        a channel takes 50 ms.
-        """
-        try:
-            return question(self._channel)
-        except ChannelClosedByBroker as refusal:
-            self._channel = self._connection.channel()
-            return refusal
-
     @property
     def finds_no_queue(self) -> bool:
-        return all(
-            getattr(answer, "reply_code", 0) == NOT_FOUND for answer in self._answers.values()
-        )
+        return all(reply_code(answer) == NOT_FOUND for answer in self._answers.values())
 
     def declarations(self) -> list[Finding]:
         """Check that each thing exists. Declaring it again then compares its arguments."""
@@ -102,9 +76,7 @@ class Inspection:
         results = [
             self._check_declaration(
                 f"el exchange {name}",
-                self._try_on_shared_channel(
-                    lambda channel: channel.exchange_declare(name, passive=True)
-                ),
+                self._spare.ask(lambda channel: channel.exchange_declare(name, passive=True)),
                 partial(exchange.declare_exchange, name=name, exchange_type=kind),
             )
         ]
@@ -130,7 +102,7 @@ class Inspection:
         self, subject: str, answer: Any, declare: Callable[[Channel], Any]
     ) -> Finding | None:
         if not isinstance(answer, ChannelClosedByBroker):
-            answer = self._try_on_shared_channel(declare)
+            answer = self._spare.ask(declare)
         if not isinstance(answer, ChannelClosedByBroker):
             return None
         if answer.reply_code == ACCESS_REFUSED:

@@ -8,13 +8,14 @@ from dataclasses import dataclass
 from pika.exceptions import ChannelClosedByBroker
 
 from admin.queues.findings import Finding
-from admin.queues.inspection import Inspection, ask
+from admin.queues.inspection import Inspection
 from admin.queues.queue_statistics import Management
 from common import exchange
 from common.plumbing.channels import Connection
 from ecomarket import CONSUMERS
 from ecomarket.state.sqlite_uri import sqlite_uri
-from terminal.config import EXCHANGE, Settings
+from terminal.broker.asking import ask
+from terminal.config import Settings
 from terminal.ownership import Probe
 
 _NEXT_COUNT_S = 12  # The broker counts a quorum queue every 5 s, or later if it is busy.
@@ -161,11 +162,6 @@ def of_others(connection, settings: Settings, found: list[Found]) -> str:
     with Probe(connection) as probe:
         foreign = ", ".join(probe.of_others(settings, names))
     return foreign and f"Colas con nombres del kit que no constan como suyas: {foreign}."
-
-
-def has_exchange(connection) -> bool:
-    answer = ask(connection, lambda channel: channel.exchange_declare(EXCHANGE, passive=True))
-    return not isinstance(answer, ChannelClosedByBroker)
 
 
 def findings(connection, settings: Settings) -> list[Finding]:

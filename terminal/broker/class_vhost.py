@@ -8,13 +8,13 @@ import uuid
 from dataclasses import replace
 from urllib.parse import quote
 
-from pika.exceptions import ChannelClosedByBroker
 from pika.spec import ACCESS_REFUSED, NOT_FOUND
 
 from common.connection import connect
 from common.errors import BrokerRefuses
 from common.exchange import EXCHANGE
 from common.plumbing.channels import Connection
+from terminal.broker.asking import ask, has_exchange, reply_code
 from terminal.config import CLASS_VHOST, TEACHER, ConfigError, Settings, is_of_class
 from terminal.urls import BrokerUrl
 
@@ -64,7 +64,7 @@ def is_given_by_a_class(settings: Settings) -> bool:
             own_code = _basic_get_reply_code(connection, f"probe.{user}.{unique}")
             other_code = _basic_get_reply_code(connection, f"probe.{unique}")
             if user == TEACHER:
-                return own_code == other_code == NOT_FOUND and _has_exchange(connection)
+                return own_code == other_code == NOT_FOUND and has_exchange(connection, EXCHANGE)
             return (own_code, other_code) == (NOT_FOUND, ACCESS_REFUSED)
     except BrokerRefuses:
         return False
@@ -75,19 +75,7 @@ def _basic_get_reply_code(connection: Connection, missing_queue: str) -> int:
 
     The broker checks the permission before it looks for the queue.
     """
-    try:
-        connection.channel().basic_get(missing_queue)
-    except ChannelClosedByBroker as refusal:
-        return refusal.reply_code
-    return 0
-
-
-def _has_exchange(connection: Connection) -> bool:
-    try:
-        connection.channel().exchange_declare(EXCHANGE, passive=True)
-    except ChannelClosedByBroker:
-        return False
-    return True
+    return reply_code(ask(connection, lambda channel: channel.basic_get(missing_queue)))
 
 
 def ephemeral_queue(settings: Settings, queue: str) -> str:

@@ -10,18 +10,17 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from typing import Any
 
-from pika.exceptions import ChannelClosedByBroker
 from pika.spec import RESOURCE_LOCKED
 
 from terminal import config
 from admin.queues import status
-from admin.queues.inspection import ask
 from admin.queues.queue_statistics import Management
 from common import exchange
 from common.connection import connect
 from common.exchange import DEAD_LETTER_QUEUE
 from common.plumbing.channels import Connection
 from ecomarket import simulation
+from terminal.broker.asking import ask, has_exchange
 from terminal.broker.safe_deletion import delete_queues
 from terminal.cli import EXIT_NO_BROKER
 from terminal.config import EXCHANGE, KitError, Settings
@@ -70,10 +69,7 @@ def declare_marker_exchange(connection: Connection) -> None:
 
 
 def has_marker_exchange(connection: Connection) -> bool:
-    answer = ask(
-        connection, lambda channel: channel.exchange_declare(MARKER_EXCHANGE, passive=True)
-    )
-    return not isinstance(answer, ChannelClosedByBroker)
+    return has_exchange(connection, MARKER_EXCHANGE)
 
 
 def existing_queues(connection: Connection, settings: Settings) -> list[status.Found]:

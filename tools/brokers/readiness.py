@@ -11,13 +11,14 @@ from pika.spec import ACCESS_REFUSED, NOT_FOUND
 from pika.spec import Connection as Alarm
 
 from admin.queues.findings import FAILED, NOT_CHECKED, OK, WARNING, Finding
-from admin.queues.inspection import API_ERRORS, Inspection, ask
+from admin.queues.inspection import API_ERRORS, Inspection
 from common import exchange
 from common.connection import CLOSE_TIMEOUT_S, connect, open_connection
 from common.plumbing.channels import Connection
 from common.plumbing.pika_patches import closing_reason
 from common.plumbing.refusals import LOST
 from common.plumbing.waiting import breakable
+from terminal.broker.asking import ask
 from terminal.broker.class_vhost import at_home, in_class
 from terminal.broker.safe_deletion import delete_queues
 from terminal.config import KitError, Settings

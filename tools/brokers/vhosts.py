@@ -15,12 +15,12 @@ from http import HTTPStatus
 from urllib.error import HTTPError
 
 from terminal import config, console
-from admin.queues import status
 from admin.queues.foreign_bindings import bound_to_exchange
 from admin.queues.inspection import API_ERRORS
 from common import exchange
 from common.connection import connect
 from common.plumbing.channels import Connection
+from terminal.broker.asking import has_exchange
 from terminal.broker.class_vhost import is_given_by_a_class, refuse_in_class
 from terminal.config import EXCHANGE, ConfigError, KitError, Settings
 from terminal.management import ALL_PERMISSIONS, ManagementClient, segment
@@ -159,7 +159,7 @@ def _vhost_of_url(settings: Settings) -> Iterator[str]:
 
 def _refuse_if_anything_exists(connection: Connection, settings: Settings) -> None:
     names = [state.queue.name for state in demo_queues.existing_queues(connection, settings)]
-    if names or status.has_exchange(connection):
+    if names or has_exchange(connection, EXCHANGE):
         raise IsolationError(
             f"En {masked(settings.urls[0])} ya existe {names[0] if names else EXCHANGE} y no se"
             " puede crear un vhost aparte (hace falta el plugin de gestión y un usuario"
@@ -183,7 +183,7 @@ def _make_room(connection: Connection, settings: Settings, undo: ExitStack) -> N
     if not others:
         undo.callback(_declare_as_usual, settings)
         demo_queues.delete_queues_and_exchange(connection, [state.queue.name for state in existing])
-    if status.has_exchange(connection):
+    if has_exchange(connection, EXCHANGE):
         raise IsolationError(
             f"En tu vhost, {others[0] if others else 'otra cola'} tiene un enlace con {EXCHANGE},"
             " y la demo no toca lo que no es suyo: quita ese enlace en la página de gestión, o"
