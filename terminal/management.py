@@ -5,12 +5,15 @@ Source: https://www.rabbitmq.com/docs/management#http-api
 
 import base64
 import json
+import re
 import ssl
 import urllib.request
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from functools import cache
+from http.client import HTTPException
 from pathlib import Path
-from typing import Any
+from typing import Any, TypeVar
 from urllib.parse import quote
 
 from terminal.broker import safe_deletion
@@ -22,6 +25,13 @@ TIMEOUT_S = 3
 PORT_OFFSET = 10_000  # 15672 for 5672
 MAX_PORT = 65_535
 ALL_PERMISSIONS = {"configure": ".*", "write": ".*", "read": ".*"}
+# What urllib raises, and what reading the answer of some other web server raises
+API_ERRORS = (
+    OSError, HTTPException, ValueError, LookupError, TypeError, AttributeError, RecursionError,
+    re.error,
+)  # fmt: skip
+
+Answer = TypeVar("Answer")
 
 
 @dataclass(frozen=True)
@@ -89,6 +99,28 @@ class ManagementClient:
     def delete_vhost(self, name: str) -> None:
         """Delete a virtual host and everything in it."""
         safe_deletion.delete_vhost(self.request, self.user, name)
+
+
+class NoApiAnswers(Exception):
+    """No broker's API has answered. `client` is the last one that was tried, and `error` is why."""
+
+    def __init__(self, client: ManagementClient, error: Exception) -> None:
+        super().__init__(client.address)
+        self.client = client
+        self.error = error
+
+
+def ask_any_api(settings: Settings, question: Callable[[ManagementClient, str], Answer]) -> Answer:
+    """Return question(client, vhost) for the first URL at which it raises none of API_ERRORS.
+
+    The vhost is given as a segment(). Raises NoApiAnswers if there is no such URL."""
+    for url in settings.urls:
+        client = ManagementClient.for_settings(settings, url)
+        try:
+            return question(client, segment(BrokerUrl(url).vhost))
+        except API_ERRORS as error:
+            failure = NoApiAnswers(client, error)
+    raise failure
 
 
 def default_address(url: str) -> str:

@@ -8,11 +8,10 @@ as a delivery, and a policy with delivery-limit deletes a message that was deliv
 import re
 from argparse import Namespace
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from typing import Any
 
 from terminal import console
-from admin.queues.inspection import API_ERRORS
 from admin.queues.policies import policy_settings
 from common.connection import connect
 from common.exchange import DEAD_LETTER_DELIVERY_LIMIT, Queue, dead_letter_arguments
@@ -20,8 +19,7 @@ from common.plumbing.channels import Connection
 from common.settings import Settings as BaseSettings
 from ecomarket.dead_letters import DeadLetters
 from terminal.config import ConfigError, KitError, Settings
-from terminal.management import ManagementClient, segment
-from terminal.urls import BrokerUrl
+from terminal.management import ManagementClient, NoApiAnswers, ask_any_api
 
 # From this version on, a negative limit means no limit. Earlier ones delete at the first return.
 FIRST_WITHOUT_LIMIT = (4, 0)
@@ -44,24 +42,26 @@ def refuse_under_delivery_limit(settings: Settings) -> bool:
     queue = Queue(settings.dead_letter_queue, dead_letter_arguments(settings))
     if settings.queue_type == "classic":  # A classic queue does not count deliveries.
         return False
-    for url in settings.urls:
-        client = ManagementClient.for_settings(settings, url)
-        with suppress(*API_ERRORS):
-            in_effect = policy_settings(client, segment(BrokerUrl(url).vhost), [queue])[queue.name]
-            for setting in in_effect:
-                if setting.key == "delivery-limit" and _requeue_can_drop_messages(
-                    setting.value, client
-                ):
-                    raise ConfigError(
-                        f"La {console.clean(setting.source)} pone delivery-limit ="
-                        f" {setting.value} en {queue.name}, y en este RabbitMQ cada lectura cuenta"
-                        f" como una entrega: mirar acabaría borrando mensajes. {setting.advice}"
-                        " Mientras tanto, python setup_queues.py --show text los cuenta, python"
-                        " dead_letter_consumer.py --replay --force los reenvía todos y, con"
-                        " --discard --yes, los borra todos."
-                    )
-            return True
-    return False
+
+    def check_policies(client: ManagementClient, vhost: str) -> None:
+        for setting in policy_settings(client, vhost, [queue])[queue.name]:
+            if setting.key == "delivery-limit" and _requeue_can_drop_messages(
+                setting.value, client
+            ):
+                raise ConfigError(
+                    f"La {console.clean(setting.source)} pone delivery-limit ="
+                    f" {setting.value} en {queue.name}, y en este RabbitMQ cada lectura cuenta"
+                    f" como una entrega: mirar acabaría borrando mensajes. {setting.advice}"
+                    " Mientras tanto, python setup_queues.py --show text los cuenta, python"
+                    " dead_letter_consumer.py --replay --force los reenvía todos y, con"
+                    " --discard --yes, los borra todos."
+                )
+
+    try:
+        ask_any_api(settings, check_policies)
+    except NoApiAnswers:
+        return False
+    return True
 
 
 def _requeue_can_drop_messages(limit: int, client: ManagementClient) -> bool:

@@ -1,38 +1,37 @@
 """Other programs' bindings to the kit's exchange. The kit must not delete them."""
 
-from contextlib import suppress
-
 from pika.exceptions import ChannelClosedByBroker
 from pika.spec import PRECONDITION_FAILED
 
 from terminal import console
-from admin.queues.inspection import API_ERRORS
 from common import exchange
 from common.plumbing.channels import Connection
 from terminal.broker.asking import ask, has_exchange, reply_code
 from terminal.config import KitError, Settings
-from terminal.management import ManagementClient, segment
-from terminal.urls import BrokerUrl
+from terminal.management import ManagementClient, NoApiAnswers, ask_any_api
 
 
 def bound_to_exchange(settings: Settings) -> list[str]:
     """Return the other programs' queues and exchanges that have a binding with the kit's exchange.
 
     Only the management API knows them. Without it the list is empty, which proves nothing."""
-    for url in settings.urls:
-        client = ManagementClient.for_settings(settings, url)
-        with suppress(*API_ERRORS):
-            names = set()
-            for binding in client.request("GET", f"bindings/{segment(BrokerUrl(url).vhost)}"):
-                target = binding["destination"]
-                is_queue = binding["destination_type"] == "queue"
-                if binding["source"] == settings.exchange:
-                    if not (is_queue and target in settings.queues):
-                        names.add(target)
-                elif target == settings.exchange and not is_queue:
-                    names.add(binding["source"])
-            return sorted(map(console.clean, names))
-    return []
+
+    def read_names(client: ManagementClient, vhost: str) -> list[str]:
+        names = set()
+        for binding in client.request("GET", f"bindings/{vhost}"):
+            target = binding["destination"]
+            is_queue = binding["destination_type"] == "queue"
+            if binding["source"] == settings.exchange:
+                if not (is_queue and target in settings.queues):
+                    names.add(target)
+            elif target == settings.exchange and not is_queue:
+                names.add(binding["source"])
+        return sorted(map(console.clean, names))
+
+    try:
+        return ask_any_api(settings, read_names)
+    except NoApiAnswers:
+        return []
 
 
 def must_replace_exchange(connection: Connection, settings: Settings) -> bool:

@@ -9,20 +9,17 @@ import os
 import time
 from argparse import Namespace
 from collections.abc import Collection
-from contextlib import suppress
 
 from terminal import cli, config, console
 from admin.queues import status
 from admin.queues.deletion import delete_queues
-from admin.queues.inspection import API_ERRORS
 from admin.queues.queue_statistics import Management
 from admin.queues.status import Found
 from common.connection import connect
 from common.plumbing.channels import Connection
 from terminal.config import KitError, Settings
-from terminal.management import ManagementClient, segment
+from terminal.management import ManagementClient, NoApiAnswers, ask_any_api
 from terminal.ownership import Probe
-from terminal.urls import BrokerUrl
 
 LESSON_DELAYS_S = (1, 2, 4)
 # The connection names of the kit's programs that only look, and so take no name.
@@ -98,18 +95,21 @@ def refuse_if_in_use(
 
 def _declaring_programs(settings: Settings, own_pids: Collection[int] = ()) -> list[str] | None:
     """Return the connected programs that use common/, or None if the API does not tell."""
-    for url in settings.urls:
-        client = ManagementClient.for_settings(settings, url)
-        with suppress(*API_ERRORS):
-            listed = client.request("GET", f"vhosts/{segment(BrokerUrl(url).vhost)}/connections")
-            clients = [connection.get("client_properties") or {} for connection in listed]
-            names = {
-                console.clean(client.get("connection_name", ""))
-                for client in clients
-                if client.get("pid") not in (None, os.getpid(), *own_pids)  # common/ sends it
-            }
-            return sorted(names - VIEWS)
-    return None
+
+    def read_names(client: ManagementClient, vhost: str) -> list[str]:
+        listed = client.request("GET", f"vhosts/{vhost}/connections")
+        programs = [connection.get("client_properties") or {} for connection in listed]
+        names = {
+            console.clean(program.get("connection_name", ""))
+            for program in programs
+            if program.get("pid") not in (None, os.getpid(), *own_pids)  # common/ sends it
+        }
+        return sorted(names - VIEWS)
+
+    try:
+        return ask_any_api(settings, read_names)
+    except NoApiAnswers:
+        return None
 
 
 def outcome(settings: Settings, has_deleted: bool) -> str:

@@ -22,7 +22,7 @@ from common import exchange
 from common.plumbing.channels import Channel, Connection
 from terminal.broker.asking import SpareChannel, reply_code
 from terminal.config import Settings
-from terminal.management import ManagementClient, segment
+from terminal.management import ManagementClient, NoApiAnswers, ask_any_api
 from terminal.ownership import Declaration, Probe, main_queue
 from terminal.sentences.problems import (
     ALTERNATE_ADVICE,
@@ -30,11 +30,8 @@ from terminal.sentences.problems import (
     differences,
     is_about_alternate_exchange,
 )
-from terminal.urls import BrokerUrl
 
 TYPES_WITH_KEYS = "direct", "topic"  # The other types of exchange do not route by a binding's key.
-# What urllib raises, and what reading the answer of some other web server raises
-API_ERRORS = (OSError, HTTPException, ValueError, LookupError, TypeError, AttributeError, re.error)
 # RabbitMQ also answers 404 for a queue that exists, if its node or its process is down.
 NOT_ANSWERING = re.compile("home node|has crashed|process is stopped|due to timeout")
 CREATE = "Lo que falta lo crea python setup_queues.py."
@@ -129,13 +126,10 @@ class Inspection:
 
     def bindings_and_policies(self) -> list[Finding]:
         """Check what only the management API shows."""
-        for url in self._settings.urls:
-            client = ManagementClient.for_settings(self._settings, url)
-            try:
-                return self._check_via_management_api(client, segment(BrokerUrl(url).vhost))
-            except API_ERRORS as error:
-                unchecked = without_api(client, error)
-        return [unchecked]
+        try:
+            return ask_any_api(self._settings, self._check_via_management_api)
+        except NoApiAnswers as failure:
+            return [without_api(failure.client, failure.error)]
 
     def _check_via_management_api(self, client: ManagementClient, vhost: str) -> list[Finding]:
         listed = list_queues(client, vhost)

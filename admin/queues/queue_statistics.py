@@ -9,10 +9,9 @@ from typing import Any
 from urllib.error import HTTPError
 
 from admin.queues import other_queues, transit
-from admin.queues.inspection import API_ERRORS, bindings_of, list_queues
+from admin.queues.inspection import bindings_of, list_queues
 from terminal.config import Settings
-from terminal.management import ManagementClient, segment
-from terminal.urls import BrokerUrl
+from terminal.management import API_ERRORS, ManagementClient, NoApiAnswers, ask_any_api
 
 # After a failure, the API is left alone for this long, so that a live view does not keep waiting.
 ASK_AGAIN_S = 10
@@ -39,29 +38,20 @@ class Management:
         The numbers are some seconds old. None means that the broker has not told."""
         if time.monotonic() < self._ask_at:
             return {}
-        for url in self._settings.urls:
-            client = ManagementClient.for_settings(self._settings, url)
-            vhost = segment(BrokerUrl(url).vhost)
-            try:
-                self._listed = list_queues(client, vhost)
-                self.problem = ""
-                self._answering = client, vhost
-                return {
-                    name: queue.get("messages_unacknowledged")
-                    for name, queue in self._listed.items()
-                }
-            except Exception as error:  # Any kind of server may answer at that address.
-                why = f"da {error.code}" if isinstance(error, HTTPError) else "no responde"
-                remedy = "--management-url"
-                if why == "da 401":  # AMQP has accepted the same password.
-                    remedy = (
-                        f"¿tiene {client.user} la etiqueta management? rabbitmqctl set_user_tags"
-                    )
-                self.problem = f"Sin ack: no se sabe; {client.address} {why} ({remedy})."
+        try:
+            return ask_any_api(self._settings, self._read_queues)
+        except NoApiAnswers as failure:
+            self.problem = _describe_failure(failure.client, failure.error)
         self._ask_at = time.monotonic() + ASK_AGAIN_S
         self._answering = None
         self._listed = {}
         return {}
+
+    def _read_queues(self, client: ManagementClient, vhost: str) -> dict[str, int | None]:
+        self._listed = list_queues(client, vhost)
+        self.problem = ""
+        self._answering = client, vhost
+        return {name: queue.get("messages_unacknowledged") for name, queue in self._listed.items()}
 
     def total(self, queue: str) -> int:
         """After queues(), return all messages of the queue, counted together with its unacked."""
@@ -98,3 +88,11 @@ class Management:
     def other_queues_as_json(self) -> list[dict[str, Any]] | None:
         """After bound_queues(), return `other_queues` for JSON, or None if they are unknown."""
         return [queue.as_json() for queue in self.other_queues] if self._knows_bindings else None
+
+
+def _describe_failure(client: ManagementClient, error: Exception) -> str:
+    why = f"da {error.code}" if isinstance(error, HTTPError) else "no responde"
+    remedy = "--management-url"
+    if isinstance(error, HTTPError) and error.code == 401:  # AMQP has accepted the same password.
+        remedy = f"¿tiene {client.user} la etiqueta management? rabbitmqctl set_user_tags"
+    return f"Sin ack: no se sabe; {client.address} {why} ({remedy})."

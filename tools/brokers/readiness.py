@@ -11,7 +11,7 @@ from pika.spec import ACCESS_REFUSED, NOT_FOUND
 from pika.spec import Connection as Alarm
 
 from admin.queues.findings import FAILED, NOT_CHECKED, OK, WARNING, Finding
-from admin.queues.inspection import API_ERRORS, Inspection
+from admin.queues.inspection import Inspection
 from common import exchange
 from common.connection import CLOSE_TIMEOUT_S, connect, open_connection
 from common.plumbing.channels import Connection
@@ -22,7 +22,7 @@ from terminal.broker.asking import ask
 from terminal.broker.class_vhost import at_home, in_class
 from terminal.broker.safe_deletion import delete_queues
 from terminal.config import KitError, Settings
-from terminal.management import ManagementClient
+from terminal.management import API_ERRORS, ManagementClient
 from terminal.sentences.problems import sentence
 from tools.system.wait import wait_until
 

@@ -16,14 +16,13 @@ from urllib.error import HTTPError
 
 from terminal import config, console
 from admin.queues.foreign_bindings import bound_to_exchange
-from admin.queues.inspection import API_ERRORS
 from common import exchange
 from common.connection import connect
 from common.plumbing.channels import Connection
 from terminal.broker.asking import has_exchange
 from terminal.broker.class_vhost import is_given_by_a_class, refuse_in_class
 from terminal.config import EXCHANGE, ConfigError, KitError, Settings
-from terminal.management import ALL_PERMISSIONS, ManagementClient, segment
+from terminal.management import ALL_PERMISSIONS, API_ERRORS, ManagementClient, segment
 from terminal.urls import BrokerUrl, masked
 from tools.brokers import demo_queues
 from tools.brokers.demo_queues import IsolationError

@@ -10,7 +10,7 @@ from typing import TypeVar
 
 from admin.queues import inspection, policies
 from admin.queues.findings import FAILED, NOT_CHECKED, OK, WARNING, Finding
-from admin.queues.inspection import API_ERRORS, Inspection
+from admin.queues.inspection import Inspection
 from common.connection import open_connection
 from common.errors import FatalError, NotConfirmed
 from common.plumbing.channels import Connection
@@ -19,7 +19,7 @@ from common.plumbing.waiting import breakable, in_background, never
 from terminal.broker.class_vhost import in_class
 from terminal.broker.greeting import Greeting, read_greeting
 from terminal.config import Settings
-from terminal.management import ManagementClient, segment
+from terminal.management import API_ERRORS, ManagementClient, segment
 from terminal.urls import BrokerUrl, url_host
 from tools.brokers.probes import RENEW_CERTIFICATE, certificate_expiry_warning
 from tools.smoke import cluster, diagnosis
