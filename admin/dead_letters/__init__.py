@@ -10,4 +10,9 @@ reports        has the actions that only read: the live view, --summary and --ex
 arrivals_view  finds the dead letters that the live view has not shown yet
 display        formats one dead letter, with its history
 export         writes the file of --export, and reads it for --from
+lines          keeps the lines of that file, by the dead letter that each stands for
+corrections    applies or refuses each edit of a line
+_json_objects  reads the file's objects one at a time
+_body_edits    applies to a body what was changed in its body_json
+_exact_json    reads and writes JSON with no value changed
 """

@@ -1,6 +1,6 @@
-"""The code behind setup_queues.py. The board and the commands of kit.py use it too.
+"""The code behind setup_queues.py. admin/dead_letters/ and the tools use it too.
 
-reports             has the actions that only read, and uses the next nine modules
+reports             has the actions that only read: --show, --dry-run, --watch and --check
 status              counts the messages and consumers of each queue
 queue_statistics    adds what only the management API knows
 transit             counts the retries that have expired and have not moved yet

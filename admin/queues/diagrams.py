@@ -7,8 +7,8 @@ from admin.queues.inspection import TYPES_WITH_KEYS, quoted_keys
 from admin.queues.status import Found
 from common.exchange import DEAD_LETTER_QUEUE, topology
 from ecomarket import CONSUMERS
+from terminal.broker.queue_arguments import main_queue
 from terminal.config import EXCHANGE, EXCHANGE_TYPE, Settings
-from terminal.ownership import main_queue
 
 COLUMNS = 80  # of a tree that goes to a file
 

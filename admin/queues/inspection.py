@@ -21,9 +21,10 @@ from admin.queues.policies import policy_settings
 from common import exchange
 from common.plumbing.channels import Channel, Connection
 from terminal.broker.asking import SpareChannel, reply_code
+from terminal.broker.queue_arguments import main_queue
 from terminal.config import Settings
 from terminal.management import ManagementClient, NoApiAnswers, ask_any_api
-from terminal.ownership import Declaration, Probe, main_queue
+from terminal.ownership import Declaration, Probe
 from terminal.sentences.problems import (
     ALTERNATE_ADVICE,
     difference,

@@ -9,8 +9,8 @@ from typing import Any, NamedTuple
 
 from terminal import console
 from admin.queues.findings import OK, WARNING, Finding
+from terminal.broker.queue_arguments import main_queue
 from terminal.config import Settings
-from terminal.ownership import main_queue
 
 
 class OtherQueue(NamedTuple):

@@ -8,8 +8,8 @@ from typing import Any
 
 from admin.queues.findings import FAILED, NOT_CHECKED, Finding
 from common.exchange import retry_delay_s
+from terminal.broker.queue_arguments import main_queue
 from terminal.management import ManagementClient, segment
-from terminal.ownership import main_queue
 
 OVERDUE_S = 10  # A move normally takes milliseconds.
 SAMPLE_S = 5  # The broker records the counts of a queue this often.

@@ -15,8 +15,9 @@ from admin.queues.queue_statistics import Management
 from admin.queues.status import Found
 from common.connection import connect
 from common.exchange import DEAD_LETTER_QUEUE
+from terminal.broker.queue_arguments import main_queue
 from terminal.config import ConfigError, Settings
-from terminal.ownership import Probe, main_queue
+from terminal.ownership import Probe
 from tools.board import queues
 from tools.board.queues import UNKNOWN_ID
 from tools.system.wait import wait_until
