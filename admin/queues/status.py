@@ -133,8 +133,9 @@ def _read_recorded_retry_delays(settings: Settings, queues: tuple[str, ...]) -> 
 def depth(connection, queue: str) -> tuple[int, int] | None:
     """Return (messages ready, consumers) of a queue; None if it does not exist."""
     answer = ask(connection, lambda channel: channel.queue_declare(queue=queue, passive=True))
-    declare_ok = None if isinstance(answer, ChannelClosedByBroker) else answer.method
-    return declare_ok and (declare_ok.message_count, declare_ok.consumer_count)
+    if isinstance(answer, ChannelClosedByBroker):
+        return None
+    return answer.method.message_count or 0, answer.method.consumer_count or 0
 
 
 def sure_depth(connection, queue: str) -> tuple[int, int] | None:
