@@ -12,6 +12,7 @@ from typing import Any
 from urllib.error import HTTPError
 
 from pika.exceptions import ChannelClosedByBroker
+from pika.spec import ACCESS_REFUSED, NOT_FOUND, RESOURCE_LOCKED
 
 from terminal import console
 from admin.queues import other_queues, policies, transit
@@ -19,23 +20,19 @@ from admin.queues.findings import FAILED, NOT_CHECKED, WARNING, Finding
 from admin.queues.policies import policy_settings
 from common import exchange
 from common.plumbing.channels import Channel, Connection
+from terminal.broker.asking import SpareChannel, reply_code
+from terminal.broker.queue_arguments import main_queue
 from terminal.config import Settings
-from terminal.management import ManagementClient, segment
-from terminal.ownership import Declaration, Probe, main_queue
+from terminal.management import ManagementClient, NoApiAnswers, ask_any_api
+from terminal.ownership import Declaration, Probe
 from terminal.sentences.declarations import (
     ALTERNATE_ADVICE,
     difference,
     differences,
     is_about_alternate_exchange,
 )
-from terminal.urls import BrokerUrl
 
-NOT_FOUND = 404
-ACCESS_REFUSED = 403
-RESOURCE_LOCKED = 405
 TYPES_WITH_KEYS = "direct", "topic"  # The other types of exchange do not route by a binding's key.
-# What urllib raises, and what reading the answer of some other web server raises
-API_ERRORS = (OSError, HTTPException, ValueError, LookupError, TypeError, AttributeError, re.error)
 # RabbitMQ also answers 404 for a queue that exists, if its node or its process is down.
 NOT_ANSWERING = re.compile("home node|has crashed|process is stopped|due to timeout")
 CREATE = "Lo que falta lo crea python setup_queues.py."
@@ -43,19 +40,6 @@ RESET = (
     "Usa los ajustes con los que se creó (QUEUE_TYPE, RETRY_DELAYS), o bórralo todo y créalo de"
     " nuevo con python setup_queues.py --reset."
 )
-
-
-def ask(connection: Connection, question: Callable[[Channel], Any]) -> Any:
-    """Return the broker's answer to one question, or its refusal as a ChannelClosedByBroker.
-
-    A refusal closes the channel, so the question gets a channel of its own."""
-    channel = connection.channel()
-    try:
-        answer = question(channel)
-    except ChannelClosedByBroker as refusal:
-        return refusal
-    channel.close()
-    return answer
 
 
 class Inspection:
@@ -66,10 +50,10 @@ class Inspection:
     def __init__(self, connection: Connection, settings: Settings) -> None:
         self._connection = connection
         self._settings = settings
-        self._channel = connection.channel()
+        self._spare = SpareChannel(connection)
         self._queues = exchange.topology(settings)
         self._answers = {
-            queue.name: self._try_on_shared_channel(partial(_declare_passively, queue.name))
+            queue.name: self._spare.ask(partial(_declare_passively, queue.name))
             for queue in self._queues
         }
         self.counts = {  # only for the queues that exist
@@ -79,23 +63,9 @@ class Inspection:
         }
         self._listed: dict[str, dict] = {}
 
-    def _try_on_shared_channel(self, question: Callable[[Channel], Any]) -> Any:
-        """Return the result of question(channel), or the ChannelClosedByBroker it raises.
-
-        Unlike ask(), this reuses one channel until the broker closes it, because closing
-        a channel takes 50 ms.
-        """
-        try:
-            return question(self._channel)
-        except ChannelClosedByBroker as refusal:
-            self._channel = self._connection.channel()
-            return refusal
-
     @property
     def finds_no_queue(self) -> bool:
-        return all(
-            getattr(answer, "reply_code", 0) == NOT_FOUND for answer in self._answers.values()
-        )
+        return all(reply_code(answer) == NOT_FOUND for answer in self._answers.values())
 
     def declarations(self) -> list[Finding]:
         """Check that each thing exists. Declaring it again then compares its arguments."""
@@ -104,9 +74,7 @@ class Inspection:
         results = [
             self._check_declaration(
                 f"el exchange {name}",
-                self._try_on_shared_channel(
-                    lambda channel: channel.exchange_declare(name, passive=True)
-                ),
+                self._spare.ask(lambda channel: channel.exchange_declare(name, passive=True)),
                 partial(exchange.declare_exchange, name=name, exchange_type=kind),
             )
         ]
@@ -132,7 +100,7 @@ class Inspection:
         self, subject: str, answer: Any, declare: Callable[[Channel], Any]
     ) -> Finding | None:
         if not isinstance(answer, ChannelClosedByBroker):
-            answer = self._try_on_shared_channel(declare)
+            answer = self._spare.ask(declare)
         if not isinstance(answer, ChannelClosedByBroker):
             return None
         if answer.reply_code == ACCESS_REFUSED:
@@ -159,13 +127,10 @@ class Inspection:
 
     def bindings_and_policies(self) -> list[Finding]:
         """Check what only the management API shows."""
-        for url in self._settings.urls:
-            client = ManagementClient.for_settings(self._settings, url)
-            try:
-                return self._check_via_management_api(client, segment(BrokerUrl(url).vhost))
-            except API_ERRORS as error:
-                unchecked = without_api(client, error)
-        return [unchecked]
+        try:
+            return ask_any_api(self._settings, self._check_via_management_api)
+        except NoApiAnswers as failure:
+            return [without_api(failure.client, failure.error)]
 
     def _check_via_management_api(self, client: ManagementClient, vhost: str) -> list[Finding]:
         listed = list_queues(client, vhost)

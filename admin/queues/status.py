@@ -8,13 +8,14 @@ from dataclasses import dataclass
 from pika.exceptions import ChannelClosedByBroker
 
 from admin.queues.findings import Finding
-from admin.queues.inspection import Inspection, ask
+from admin.queues.inspection import Inspection
 from admin.queues.queue_statistics import Management
 from common import exchange
 from common.plumbing.channels import Connection
 from ecomarket import CONSUMERS
 from ecomarket.state.sqlite_uri import sqlite_uri
-from terminal.config import EXCHANGE, Settings
+from terminal.broker.asking import ask
+from terminal.config import Settings
 from terminal.ownership import Probe
 
 _NEXT_COUNT_S = 12  # The broker counts a quorum queue every 5 s, or later if it is busy.
@@ -132,8 +133,9 @@ def _read_recorded_retry_delays(settings: Settings, queues: tuple[str, ...]) -> 
 def depth(connection, queue: str) -> tuple[int, int] | None:
     """Return (messages ready, consumers) of a queue; None if it does not exist."""
     answer = ask(connection, lambda channel: channel.queue_declare(queue=queue, passive=True))
-    declare_ok = None if isinstance(answer, ChannelClosedByBroker) else answer.method
-    return declare_ok and (declare_ok.message_count, declare_ok.consumer_count)
+    if isinstance(answer, ChannelClosedByBroker):
+        return None
+    return answer.method.message_count or 0, answer.method.consumer_count or 0
 
 
 def sure_depth(connection, queue: str) -> tuple[int, int] | None:
@@ -161,11 +163,6 @@ def of_others(connection, settings: Settings, found: list[Found]) -> str:
     with Probe(connection) as probe:
         foreign = ", ".join(probe.of_others(settings, names))
     return foreign and f"Colas con nombres del kit que no constan como suyas: {foreign}."
-
-
-def has_exchange(connection) -> bool:
-    answer = ask(connection, lambda channel: channel.exchange_declare(EXCHANGE, passive=True))
-    return not isinstance(answer, ChannelClosedByBroker)
 
 
 def findings(connection, settings: Settings) -> list[Finding]:
