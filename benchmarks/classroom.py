@@ -63,7 +63,7 @@ class Listeners:
         channel.queue_bind(name, EXCHANGE)
         channel.basic_consume(name, lambda *_: self.arrived.release(), auto_ack=True)
 
-    def _channel(self, settings: config.Settings) -> SyncChannel:
+    def _channel(self, settings: config.ScriptSettings) -> SyncChannel:
         channel = SyncChannel(parameters(settings.urls[0], None))
         self.connections.append(channel)
         return channel

@@ -30,7 +30,7 @@ from ecomarket.state.ledger import Ledger
 from ecomarket.state.tables import warn_of_column_mismatch
 from terminal.broker import class_vhost
 from terminal.cli import state_dir
-from terminal.config import Settings
+from terminal.config import ScriptSettings
 from terminal.console.stopping import stop_on_signals
 from terminal.ownership import undoing_on_conflict
 from terminal.sentences import mistakes
@@ -79,7 +79,7 @@ class Consumer(Subscriber):
     """
 
     ledger: Ledger
-    settings: Settings
+    settings: ScriptSettings
 
     def __init__(
         self,
@@ -87,7 +87,7 @@ class Consumer(Subscriber):
         options: Any,
         tables: str = "",
         summary: Callable | None = None,
-        declare: Callable[[Any, Settings], object] | None = None,
+        declare: Callable[[Any, ScriptSettings], object] | None = None,
         types: Collection[str] = (USER_CREATED,),
         outbox: str = "",
     ) -> None:
@@ -286,7 +286,7 @@ class Consumer(Subscriber):
 
     # ------------------------------------------------------------ its queue
 
-    def _declare_topology(self, channel: Any, settings: Settings) -> None:
+    def _declare_topology(self, channel: Any, settings: ScriptSettings) -> None:
         """Declare what this consumer needs on the broker.
 
         This runs every few seconds and on each new connection, including the one that
@@ -392,7 +392,7 @@ def _is_unexpected_error(error: object) -> bool:
     return was_raised and not is_of_shop and not isinstance(error, PermanentError | FatalError)
 
 
-def announcement(settings: Settings) -> str:
+def announcement(settings: ScriptSettings) -> str:
     """Return SQL that records the retry delays in a consumer's file.
 
     setup_queues.py reads them there, to find the retry queues of delays that are no longer set.

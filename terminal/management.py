@@ -17,7 +17,7 @@ from typing import Any, TypeVar
 from urllib.parse import quote
 
 from terminal.broker import safe_deletion
-from terminal.config import Settings
+from terminal.config import ScriptSettings
 from terminal.config.url_parts import MANAGEMENT_PORT
 from terminal.urls import BrokerUrl, url_host
 
@@ -55,7 +55,7 @@ class ManagementClient:
         )
 
     @classmethod
-    def for_settings(cls, settings: Settings, url: str = "") -> "ManagementClient":
+    def for_settings(cls, settings: ScriptSettings, url: str = "") -> "ManagementClient":
         """Return a client for one URL of the settings, by default the first."""
         return cls.for_url(url or settings.urls[0], settings.management_url, settings.ca_file)
 
@@ -110,7 +110,9 @@ class NoApiAnswers(Exception):
         self.error = error
 
 
-def ask_any_api(settings: Settings, question: Callable[[ManagementClient, str], Answer]) -> Answer:
+def ask_any_api(
+    settings: ScriptSettings, question: Callable[[ManagementClient, str], Answer]
+) -> Answer:
     """Return question(client, vhost) for the first URL at which it raises none of API_ERRORS.
 
     The vhost is given as a segment(). Raises NoApiAnswers if there is no such URL."""

@@ -16,9 +16,9 @@ from admin.queues.policies import policy_settings
 from common.connection import connect
 from common.exchange import DEAD_LETTER_DELIVERY_LIMIT, Queue, dead_letter_arguments
 from common.plumbing.channels import Connection
-from common.settings import Settings as BaseSettings
+from common.settings import Settings
 from ecomarket.dead_letters import DeadLetters
-from terminal.config import ConfigError, KitError, Settings
+from terminal.config import ConfigError, KitError, ScriptSettings
 from terminal.management import ManagementClient, NoApiAnswers, ask_any_api
 
 # From this version on, a negative limit means no limit. Earlier ones delete at the first return.
@@ -35,7 +35,7 @@ def returns_messages(options: Namespace) -> bool:
     return selects or options.dry_run or not takes_all
 
 
-def refuse_under_delivery_limit(settings: Settings) -> bool:
+def refuse_under_delivery_limit(settings: ScriptSettings) -> bool:
     """Raise ConfigError if, because of a policy, looking at dead letters could delete them.
 
     Return whether the policies were read."""
@@ -73,9 +73,7 @@ def _requeue_can_drop_messages(limit: int, client: ManagementClient) -> bool:
 
 
 @contextmanager
-def counted(
-    connection: Connection, settings: BaseSettings, **options: Any
-) -> Iterator[DeadLetters]:
+def counted(connection: Connection, settings: Settings, **options: Any) -> Iterator[DeadLetters]:
     """Yield the dead letters. Raises KitError afterwards if fewer are left than were returned."""
     with DeadLetters(connection, settings, **options) as dead_letters:
         yield dead_letters
@@ -89,7 +87,7 @@ def counted(
 
 
 @contextmanager
-def opened(settings: Settings, **options: Any) -> Iterator[DeadLetters]:
+def opened(settings: ScriptSettings, **options: Any) -> Iterator[DeadLetters]:
     """Like counted(), on a connection of its own."""
     with connect(settings) as connection, counted(connection, settings, **options) as dead_letters:
         yield dead_letters

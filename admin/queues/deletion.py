@@ -15,7 +15,7 @@ from common import exchange
 from common.connection import connect
 from common.plumbing.channels import Connection
 from terminal.broker.greeting import require_quorum_queues
-from terminal.config import TOPOLOGY_FILE, KitError, Settings
+from terminal.config import TOPOLOGY_FILE, KitError, ScriptSettings
 from terminal.config.url_parts import NAME_BYTES
 
 
@@ -103,7 +103,7 @@ def _print_busy_queues(states: list[Found]) -> bool:
     return bool(busy)
 
 
-def _print_unseen_losses(settings: Settings, states: list[Found]) -> None:
+def _print_unseen_losses(settings: ScriptSettings, states: list[Found]) -> None:
     """Print what the counts do not tell about the messages that the deletion loses."""
     is_unchecked = any(state.is_retry and state.in_transit is None for state in states)
     if is_unchecked and settings.queue_type == "quorum":
@@ -148,7 +148,7 @@ def _delete_queues_and_report(
     return cli.EXIT_PARTLY if kept else cli.EXIT_OK
 
 
-def queues_of_consumer(connection: Connection, settings: Settings, name: str) -> list[Found]:
+def queues_of_consumer(connection: Connection, settings: ScriptSettings, name: str) -> list[Found]:
     """Return the queue of a consumer that is to be removed, and its retry queues.
 
     `name` is that of the queue, with or without "_queue". Raises KitError if there is none, or if

@@ -8,7 +8,7 @@ from admin.queues.status import Found
 from common.exchange import DEAD_LETTER_QUEUE, topology
 from ecomarket import CONSUMERS
 from terminal.broker.queue_arguments import main_queue
-from terminal.config import EXCHANGE, EXCHANGE_TYPE, Settings
+from terminal.config import EXCHANGE, EXCHANGE_TYPE, ScriptSettings
 
 COLUMNS = 80  # of a tree that goes to a file
 
@@ -99,7 +99,7 @@ def as_json(states) -> dict:
     }
 
 
-def mermaid(settings: Settings) -> str:
+def mermaid(settings: ScriptSettings) -> str:
     """Return the diagram of docs/estudiantes/topologia.md.
 
     It asks no broker, so it cannot know who publishes."""

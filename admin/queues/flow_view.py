@@ -12,7 +12,7 @@ from admin.queues.queue_statistics import Management
 from admin.queues.status import Found
 from common.exchange import DEAD_LETTER_QUEUE
 from ecomarket.events import now
-from terminal.config import EXCHANGE, EXCHANGE_TYPE, Settings
+from terminal.config import EXCHANGE, EXCHANGE_TYPE, ScriptSettings
 
 REDRAW_S = 1
 BAR_WIDTH = 24  # one block per message, until a queue has more messages
@@ -23,7 +23,7 @@ class Flow:
 
     With --json, it prints an object each time that it polls the broker."""
 
-    def __init__(self, settings: Settings):
+    def __init__(self, settings: ScriptSettings):
         self.settings = settings
         self.stop_wanted = False
         self._management = Management(settings)

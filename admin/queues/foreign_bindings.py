@@ -7,11 +7,11 @@ from terminal import console
 from common import exchange
 from common.plumbing.channels import Connection
 from terminal.broker.asking import ask, has_exchange, reply_code
-from terminal.config import KitError, Settings
+from terminal.config import KitError, ScriptSettings
 from terminal.management import ManagementClient, NoApiAnswers, ask_any_api
 
 
-def bound_to_exchange(settings: Settings) -> list[str]:
+def bound_to_exchange(settings: ScriptSettings) -> list[str]:
     """Return the other programs' queues and exchanges that have a binding with the kit's exchange.
 
     Only the management API knows them. Without it the list is empty, which proves nothing."""
@@ -34,7 +34,7 @@ def bound_to_exchange(settings: Settings) -> list[str]:
         return []
 
 
-def must_replace_exchange(connection: Connection, settings: Settings) -> bool:
+def must_replace_exchange(connection: Connection, settings: ScriptSettings) -> bool:
     """Return whether the exchange exists with another type or durability than the kit's.
 
     Raises KitError if it does, and others are known to use it."""
@@ -49,7 +49,7 @@ def must_replace_exchange(connection: Connection, settings: Settings) -> bool:
     return differs
 
 
-def delete_unused_exchange(connection: Connection, settings: Settings) -> None:
+def delete_unused_exchange(connection: Connection, settings: ScriptSettings) -> None:
     """Raises KitError if anything is bound to the exchange."""
     name = settings.exchange
     answer = ask(connection, lambda channel: channel.exchange_delete(name, if_unused=True))

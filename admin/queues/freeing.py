@@ -17,7 +17,7 @@ from admin.queues.queue_statistics import Management
 from admin.queues.status import Found
 from common.connection import connect
 from common.plumbing.channels import Connection
-from terminal.config import KitError, Settings
+from terminal.config import KitError, ScriptSettings
 from terminal.management import ManagementClient, NoApiAnswers, ask_any_api
 from terminal.ownership import Probe
 
@@ -49,7 +49,9 @@ def free_names(options: Namespace) -> int:
     return cli.EXIT_OK
 
 
-def with_kit_names(connection: Connection, settings: Settings, surely: bool = True) -> list[Found]:
+def with_kit_names(
+    connection: Connection, settings: ScriptSettings, surely: bool = True
+) -> list[Found]:
     """Return the existing queues that have the kit's names, with the retry queues of any delay.
 
     The usual delays are tried by name, in case the management API does not answer. Without
@@ -60,20 +62,22 @@ def with_kit_names(connection: Connection, settings: Settings, surely: bool = Tr
     return [state for state in states if state.ready is not None]
 
 
-def kit_queues(connection: Connection, settings: Settings, surely: bool = True) -> list[Found]:
+def kit_queues(
+    connection: Connection, settings: ScriptSettings, surely: bool = True
+) -> list[Found]:
     """Return the existing queues that have the kit's names and arguments."""
     states = with_kit_names(connection, settings, surely)
     with Probe(connection) as probe:
         return [state for state in states if probe.is_kits(settings, state.queue.name)]
 
 
-def has_kit_queues(settings: Settings) -> bool:
+def has_kit_queues(settings: ScriptSettings) -> bool:
     with connect(settings) as connection:
         return bool(kit_queues(connection, settings, surely=False))
 
 
 def refuse_if_in_use(
-    settings: Settings, consumed: Collection[str], own_pids: Collection[int] = ()
+    settings: ScriptSettings, consumed: Collection[str], own_pids: Collection[int] = ()
 ) -> None:
     """Raise KitError if a running program would lose its queue, or would declare it again.
 
@@ -93,7 +97,9 @@ def refuse_if_in_use(
         time.sleep(POLL_S)
 
 
-def _declaring_programs(settings: Settings, own_pids: Collection[int] = ()) -> list[str] | None:
+def _declaring_programs(
+    settings: ScriptSettings, own_pids: Collection[int] = ()
+) -> list[str] | None:
     """Return the connected programs that use common/, or None if the API does not tell."""
 
     def read_names(client: ManagementClient, vhost: str) -> list[str]:
@@ -112,7 +118,7 @@ def _declaring_programs(settings: Settings, own_pids: Collection[int] = ()) -> l
         return None
 
 
-def outcome(settings: Settings, has_deleted: bool) -> str:
+def outcome(settings: ScriptSettings, has_deleted: bool) -> str:
     """Look again, and return what to say. Raises KitError if the kit still has a queue."""
     with connect(settings) as connection:
         names = [state.queue.name for state in with_kit_names(connection, settings, surely=False)]

@@ -22,7 +22,7 @@ from common import exchange
 from common.plumbing.channels import Channel, Connection
 from terminal.broker.asking import SpareChannel, reply_code
 from terminal.broker.queue_arguments import main_queue
-from terminal.config import Settings
+from terminal.config import ScriptSettings
 from terminal.management import ManagementClient, NoApiAnswers, ask_any_api
 from terminal.ownership import Declaration, Probe
 from terminal.sentences.declarations import (
@@ -47,7 +47,7 @@ class Inspection:
 
     Its methods raise one of LOST."""
 
-    def __init__(self, connection: Connection, settings: Settings) -> None:
+    def __init__(self, connection: Connection, settings: ScriptSettings) -> None:
         self._connection = connection
         self._settings = settings
         self._spare = SpareChannel(connection)
@@ -265,7 +265,7 @@ def _find_reachable_queues(bindings: list[dict[str, Any]], source: str) -> set[s
 class _ExchangeBindings:
     """The bindings that the kit's exchange has on the broker, compared with the settings."""
 
-    def __init__(self, client: ManagementClient, vhost: str, settings: Settings) -> None:
+    def __init__(self, client: ManagementClient, vhost: str, settings: ScriptSettings) -> None:
         listed = client.request("GET", f"bindings/{vhost}")
         self.queues = _find_reachable_queues(listed, settings.exchange)
         self._settings = settings
@@ -287,7 +287,7 @@ class _ExchangeBindings:
 
 
 def bindings_of(
-    client: ManagementClient, vhost: str, settings: Settings
+    client: ManagementClient, vhost: str, settings: ScriptSettings
 ) -> tuple[set[str], dict[str, list[str]]]:
     """Return the queues that are bound as the settings say, and each queue's other keys."""
     bindings = _ExchangeBindings(client, vhost, settings)

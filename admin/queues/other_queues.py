@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 from terminal import console
 from admin.queues.findings import OK, WARNING, Finding
 from terminal.broker.queue_arguments import main_queue
-from terminal.config import Settings
+from terminal.config import ScriptSettings
 
 
 class OtherQueue(NamedTuple):
@@ -49,7 +49,7 @@ def _how_to_remove(name: str) -> str:
 
 
 def find(
-    settings: Settings, bound: Collection[str], listed: list[dict[str, Any]]
+    settings: ScriptSettings, bound: Collection[str], listed: list[dict[str, Any]]
 ) -> list[OtherQueue]:
     """Return those of the `bound` queues that are not the kit's. `listed` is the API's list."""
     own = {*settings.queues, settings.dead_letter_queue}

@@ -10,7 +10,7 @@ from urllib.error import HTTPError
 
 from admin.queues import other_queues, transit
 from admin.queues.inspection import bindings_of, list_queues
-from terminal.config import Settings
+from terminal.config import ScriptSettings
 from terminal.management import API_ERRORS, ManagementClient, NoApiAnswers, ask_any_api
 
 # After a failure, the API is left alone for this long, so that a live view does not keep waiting.
@@ -22,7 +22,7 @@ class Management:
 
     If the API did not answer, `problem` says why in one Spanish sentence; otherwise it is empty."""
 
-    def __init__(self, settings: Settings):
+    def __init__(self, settings: ScriptSettings):
         self._settings = settings
         self.problem = ""
         self._ask_at = 0.0

@@ -9,7 +9,7 @@ from admin.queues.queue_statistics import Management
 from admin.refresh_loop import keep_looking
 from common.connection import connect
 from common.plumbing.channels import Connection
-from terminal.config import Settings
+from terminal.config import ScriptSettings
 
 
 def print_queues(connection: Connection, options: Namespace) -> None:
@@ -37,7 +37,7 @@ def print_queues(connection: Connection, options: Namespace) -> None:
         console.print_line(line)
 
 
-def print_mermaid(settings: Settings) -> None:
+def print_mermaid(settings: ScriptSettings) -> None:
     diagram = diagrams.mermaid(settings)
     if console.json_mode:
         console.print_json({"mermaid": diagram})
@@ -45,12 +45,12 @@ def print_mermaid(settings: Settings) -> None:
         console.print_line(diagram)
 
 
-def watch(settings: Settings) -> None:
+def watch(settings: ScriptSettings) -> None:
     """Draw the queues again every second, until Ctrl-C."""
     keep_looking(Flow(settings))
 
 
-def check(settings: Settings) -> int:
+def check(settings: ScriptSettings) -> int:
     """Print how the broker differs from the topology, and return the exit code."""
     with connect(settings) as connection:
         return findings.report(status.findings(connection, settings))

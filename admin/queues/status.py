@@ -15,7 +15,7 @@ from common.plumbing.channels import Connection
 from ecomarket import CONSUMERS
 from ecomarket.state.sqlite_uri import sqlite_uri
 from terminal.broker.asking import ask
-from terminal.config import Settings
+from terminal.config import ScriptSettings
 from terminal.ownership import Probe
 
 _NEXT_COUNT_S = 12  # The broker counts a quorum queue every 5 s, or later if it is busy.
@@ -53,7 +53,11 @@ class Found:
 
 
 def look(
-    connection, settings: Settings, management: Management, surely: bool = False, only: str = ""
+    connection,
+    settings: ScriptSettings,
+    management: Management,
+    surely: bool = False,
+    only: str = "",
 ) -> list[Found]:
     """Return the current state of each queue of the topology, without changing anything.
 
@@ -73,7 +77,11 @@ def look(
 
 
 def _look_once(
-    connection: Connection, settings: Settings, management: Management, surely: bool, only: str
+    connection: Connection,
+    settings: ScriptSettings,
+    management: Management,
+    surely: bool,
+    only: str,
 ) -> list[Found]:
     queues = (only,) if only else settings.queues
     unacked = management.queues()
@@ -116,7 +124,9 @@ def _look_once(
     return [state for state in states if state.ready is not None or not state.other]
 
 
-def _read_recorded_retry_delays(settings: Settings, queues: tuple[str, ...]) -> set[float | None]:
+def _read_recorded_retry_delays(
+    settings: ScriptSettings, queues: tuple[str, ...]
+) -> set[float | None]:
     """Return the delays that consumers of this STATE_DIR have used."""
     delays: set[float | None] = set()
     for consumer in {*CONSUMERS, *(queue.removesuffix("_queue") for queue in queues)}:
@@ -157,7 +167,7 @@ def _has_ready_message(connection, queue: str) -> bool:
     return not isinstance(answer, ChannelClosedByBroker) and answer[0] is not None
 
 
-def of_others(connection, settings: Settings, found: list[Found]) -> str:
+def of_others(connection, settings: ScriptSettings, found: list[Found]) -> str:
     """Return a sentence that names the queues that the kit did not make, or "" if there is none."""
     names = [state.queue.name for state in found if state.ready is not None]
     with Probe(connection) as probe:
@@ -165,7 +175,7 @@ def of_others(connection, settings: Settings, found: list[Found]) -> str:
     return foreign and f"Colas con nombres del kit que no constan como suyas: {foreign}."
 
 
-def findings(connection, settings: Settings) -> list[Finding]:
+def findings(connection, settings: ScriptSettings) -> list[Finding]:
     """Return what is missing, different or harmful, and what could not be checked."""
     inspection = Inspection(connection, settings)
     return [*inspection.declarations(), *inspection.bindings_and_policies()]

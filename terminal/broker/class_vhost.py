@@ -15,15 +15,15 @@ from common.errors import BrokerRefuses
 from common.exchange import EXCHANGE
 from common.plumbing.channels import Connection
 from terminal.broker.asking import ask, has_exchange, reply_code
-from terminal.config import CLASS_VHOST, TEACHER, ConfigError, Settings, is_of_class
+from terminal.config import CLASS_VHOST, TEACHER, ConfigError, ScriptSettings, is_of_class
 from terminal.urls import BrokerUrl
 
 
-def in_class(settings: Settings) -> bool:
+def in_class(settings: ScriptSettings) -> bool:
     return any(map(is_of_class, settings.urls))
 
 
-def refuse_in_class(settings: Settings) -> None:
+def refuse_in_class(settings: ScriptSettings) -> None:
     """Raise ConfigError in the shared vhost.
 
     Call it before creating, showing or deleting queues."""
@@ -35,7 +35,7 @@ def refuse_in_class(settings: Settings) -> None:
         )
 
 
-def at_home(settings: Settings) -> Settings:
+def at_home(settings: ScriptSettings) -> ScriptSettings:
     """Return the settings for the user's own vhost, on the same broker."""
     brokers = map(BrokerUrl, settings.urls)
     return replace(settings, urls=tuple(broker.with_vhost(broker.user) for broker in brokers))
@@ -49,7 +49,7 @@ def is_students_own(url: str) -> bool:
     return broker.vhost == broker.user
 
 
-def is_given_by_a_class(settings: Settings) -> bool:
+def is_given_by_a_class(settings: ScriptSettings) -> bool:
     """Ask the broker whether `kit.py classroom up` made this vhost for this user alone.
 
     In the vhost `clase`, every version of the kit lets a student read the queues that carry their
@@ -78,7 +78,7 @@ def _basic_get_reply_code(connection: Connection, missing_queue: str) -> int:
     return reply_code(ask(connection, lambda channel: channel.basic_get(missing_queue)))
 
 
-def ephemeral_queue(settings: Settings, queue: str) -> str:
+def ephemeral_queue(settings: ScriptSettings, queue: str) -> str:
     """Return the name for a queue that is deleted with its connection.
 
     It is "" to let the broker choose. In the shared vhost, it includes the user's name: permissions

@@ -43,7 +43,7 @@ class _Invalid:
 
 
 @dataclass(frozen=True, init=False)
-class Settings(settings.Settings):
+class ScriptSettings(settings.Settings):
     """The settings of common/, with what only the scripts have. load() makes them.
 
     A property raises ConfigError if its setting is wrong, so that only a script that uses the
@@ -123,7 +123,7 @@ class Settings(settings.Settings):
         keys = _topology.queue_binding_keys(queue)
         return keys if len(keys) > 1 else super().keys_of(queue)
 
-    def with_more_delays(self, *delays: float) -> "Settings":
+    def with_more_delays(self, *delays: float) -> "ScriptSettings":
         """Return settings in which every queue also has these delays, and those of RETRY_DELAYS."""
         common = (*self.retry_delays, *delays)
         own = {queue: (*its_own, *common) for queue, its_own in self.own_delays.items()}
@@ -136,7 +136,7 @@ def _require_valid(value: Any) -> Any:
     return value
 
 
-def load(flags: dict[str, str | None] | None = None) -> Settings:
+def load(flags: dict[str, str | None] | None = None) -> ScriptSettings:
     """Return the validated settings. Raises ConfigError.
 
     `flags` holds the values from the command line, by the name of their setting. Other names are
@@ -180,7 +180,7 @@ def load(flags: dict[str, str | None] | None = None) -> Settings:
         str(url).lower().startswith(("amqps:", "https:")) for url in (*urls, management_url)
     )
     is_ca_file_ignored = isinstance(ca_file, _Invalid) and not uses_tls
-    loaded = Settings(
+    loaded = ScriptSettings(
         urls=urls,
         retry_delays=read("RETRY_DELAYS", _values.parse_delays),
         queue_type=read("QUEUE_TYPE", _values.parse_queue_type),

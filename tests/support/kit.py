@@ -106,7 +106,7 @@ class Kit:
     started: list = field(default_factory=list)
 
     @property
-    def settings(self) -> config.Settings:
+    def settings(self) -> config.ScriptSettings:
         return config.load(
             {
                 "RABBITMQ_URL": self.url,

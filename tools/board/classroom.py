@@ -8,7 +8,7 @@ from dataclasses import replace
 from typing import Any, TypedDict
 
 from terminal import config
-from terminal.config import KitError, Settings
+from terminal.config import KitError, ScriptSettings
 from terminal.management import segment
 from terminal.urls import endpoints
 from tools.board.interception import BrokerInterceptor
@@ -50,7 +50,7 @@ class ClassroomController:
         self,
         log: Log,
         get_interception: Callable[[], BrokerInterceptor | None],
-        show_vhost: Callable[[Settings, str], None],
+        show_vhost: Callable[[ScriptSettings, str], None],
     ) -> None:
         self.actions = {
             "watch": self._watch_requested_vhost,

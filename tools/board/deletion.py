@@ -10,7 +10,7 @@ from admin.queues import freeing
 from admin.queues.agreement import delete_agreed_queues, why_kept
 from common.connection import connect
 from terminal.broker.class_vhost import refuse_in_class
-from terminal.config import KitError, Settings
+from terminal.config import KitError, ScriptSettings
 from tools.board import queues
 from tools.board.consent import ConsentTracker
 from tools.board.losses import DeletionImpact, Finder, MessageInventory
@@ -38,8 +38,8 @@ class QueueDeleter:
     def recreate_queues(
         self,
         request: Request,
-        direct: Settings,
-        relayed: Settings,
+        direct: ScriptSettings,
+        relayed: ScriptSettings,
         notice: str = "",
         always_confirm: bool = False,
     ) -> None:
@@ -73,7 +73,9 @@ class QueueDeleter:
         )
         queues.declare(relayed)
 
-    def free_queue_names(self, request: Request, direct: Settings, relayed: Settings) -> bool:
+    def free_queue_names(
+        self, request: Request, direct: ScriptSettings, relayed: ScriptSettings
+    ) -> bool:
         """Delete the queues that are provably the kit's. Return whether there were any."""
 
         def create_prompt(losses: DeletionImpact) -> ConfirmationRequired:
@@ -94,8 +96,8 @@ class QueueDeleter:
     def _delete_with_consent(
         self,
         request: Request,
-        direct: Settings,
-        relayed: Settings,
+        direct: ScriptSettings,
+        relayed: ScriptSettings,
         find: Finder,
         ask: PromptFactory,
         new_type: str = "",

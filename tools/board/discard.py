@@ -9,7 +9,7 @@ from admin.queues.agreement import Agreement
 from common.exchange import DEAD_LETTER_QUEUE
 from ecomarket.dead_letters import DeadLetter
 from terminal.broker.class_vhost import refuse_in_class
-from terminal.config import KitError, Settings
+from terminal.config import KitError, ScriptSettings
 from tools.board.consent import ConsentTracker
 from tools.board.validation import Request
 from tools.trace.deliveries import BOARD_NAME
@@ -17,7 +17,9 @@ from tools.trace.deliveries import BOARD_NAME
 NAME_OPTION = urlencode({"client_properties": {"connection_name": BOARD_NAME}})
 
 
-def discard_dead_letters(request: Request, settings: Settings, consent: ConsentTracker) -> str:
+def discard_dead_letters(
+    request: Request, settings: ScriptSettings, consent: ConsentTracker
+) -> str:
     """Delete the dead letters that the user has agreed to, and return the page's reply.
 
     Raises ConfirmationRequired if the request agrees to none of them, and KitError.

@@ -17,7 +17,7 @@ from admin.queues.freeing import LESSON_DELAYS_S
 from common.exchange import DEAD_LETTER_QUEUE
 from ecomarket import CONSUMERS
 from terminal.broker.greeting import require_quorum_queues
-from terminal.config import KitError, Settings
+from terminal.config import KitError, ScriptSettings
 from tools.board.actions import build_consumer_command
 from tools.board.deletion import QueueDeleter
 from tools.board.examples import ExampleRunner, OutboxStatus, build_subscriber_command
@@ -85,7 +85,7 @@ class LessonController:
         log: Log,
         scripts: Scripts,
         work: ScriptActivityTracker,
-        ensure_broker: Callable[[], Settings],
+        ensure_broker: Callable[[], ScriptSettings],
         is_consuming: Callable[[int], bool],
     ) -> None:
         self._examples = ExampleRunner(scripts, is_consuming)
@@ -104,7 +104,7 @@ class LessonController:
         self._since = 0
         self.inventory = MessageInventory(work.published, lambda: self._latest_snapshot)
         self._deletion = QueueDeleter(self.inventory, scripts)
-        self._settings: Settings | None = None  # with which the queues were last replaced
+        self._settings: ScriptSettings | None = None  # with which the queues were last replaced
         settings = config.load()
         self._progress = Progress(settings.state_dir)
         self._configured_queue_type = settings.queue_type
@@ -149,7 +149,7 @@ class LessonController:
             " con sus mensajes, y crear las de siempre: python setup_queues.py --reset --force."
         )
 
-    def free_queue_names(self, request: Request, settings: Settings) -> str:
+    def free_queue_names(self, request: Request, settings: ScriptSettings) -> str:
         """Delete the kit's queues, and end the lesson that has used them. Raises KitError."""
         with self._hold_setup_lock():
             has_deleted = self._deletion.free_queue_names(
@@ -322,7 +322,11 @@ class LessonController:
         )
 
     def _reset_queues(
-        self, settings: Settings, queue_type: str, request: Request, always_confirm: bool = False
+        self,
+        settings: ScriptSettings,
+        queue_type: str,
+        request: Request,
+        always_confirm: bool = False,
     ) -> None:
         """Stop the board's scripts, and recreate the kit's queues with the lessons' delays."""
         if queue_type == "quorum":
@@ -340,7 +344,7 @@ class LessonController:
         # A timeout is not an error: the lesson's hints then say what is missing.
         wait_until(lambda: _has_lesson_queues(self._latest_snapshot), SETUP_TIMEOUT_S)
 
-    def _settings_through_relay(self, settings: Settings) -> Settings:
+    def _settings_through_relay(self, settings: ScriptSettings) -> ScriptSettings:
         return replace(settings, urls=(self._scripts.environment["RABBITMQ_URL"],))
 
     def _are_queues_shown_empty(self) -> bool:

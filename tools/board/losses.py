@@ -16,7 +16,7 @@ from admin.queues.status import Found
 from common.connection import connect
 from common.exchange import DEAD_LETTER_QUEUE
 from terminal.broker.queue_arguments import main_queue
-from terminal.config import ConfigError, Settings
+from terminal.config import ConfigError, ScriptSettings
 from terminal.ownership import Probe
 from tools.board import queues
 from tools.board.queues import UNKNOWN_ID
@@ -27,7 +27,8 @@ from tools.trace.entries import HELD, LEAVING, ClientProgram, LogEntry, Snapshot
 TRACE_CATCH_UP_S = 3  # for the trace to catch up with messages that are moving
 STATISTICS_LAG_S = 10  # the management API may go on counting an unacked message for this long
 
-Finder = Callable[[Any, Settings], list[Found]]  # (connection, settings) -> the queues to delete
+# (connection, settings) -> the queues to delete
+Finder = Callable[[Any, ScriptSettings], list[Found]]
 
 
 class AffectedItem(NamedTuple):
@@ -186,7 +187,7 @@ class MessageInventory:
     # ------------------------------------------------------------ before the question
 
     def estimate_deletion_impact(
-        self, settings: Settings, find: Finder, agreed: Agreement, new_type: str
+        self, settings: ScriptSettings, find: Finder, agreed: Agreement, new_type: str
     ) -> DeletionImpact:
         """Return what deleting the queues would affect now. Raises KitError.
 
@@ -207,7 +208,7 @@ class MessageInventory:
         return losses
 
     def _estimate_from_queue_counts(
-        self, connection: Any, settings: Settings, find: Finder, new_type: str
+        self, connection: Any, settings: ScriptSettings, find: Finder, new_type: str
     ) -> DeletionImpact:
         """Estimate the impact without reading any message.
 
@@ -266,7 +267,7 @@ class MessageInventory:
         is_recent = time.monotonic() < self._consumed_at.get(queue, -math.inf) + STATISTICS_LAG_S
         return is_recent or any(program.queue == queue for program in self._snapshot().programs)
 
-    def _select_queues_to_read(self, settings: Settings, losses: DeletionImpact) -> set[str]:
+    def _select_queues_to_read(self, settings: ScriptSettings, losses: DeletionImpact) -> set[str]:
         """Return the main queues whose unknown messages are to be read before the question.
 
         Reading does dead letters no harm. Another queue is read only if its unknown messages may
@@ -288,7 +289,7 @@ class MessageInventory:
 
     @contextmanager
     def hold_messages_unacked(
-        self, settings: Settings, estimated: DeletionImpact
+        self, settings: ScriptSettings, estimated: DeletionImpact
     ) -> Iterator[DeletionImpact]:
         """Take all ready messages, and yield the exact losses. Raises KitError.
 
@@ -349,7 +350,7 @@ class MessageInventory:
                 losses.of_others[losses.make_message_item(queue, message_id)] += count
 
 
-def _count_still_in_transit(settings: Settings, state: Found) -> int:
+def _count_still_in_transit(settings: ScriptSettings, state: Found) -> int:
     """Return the queue's overdue messages, or all that were in transit if the API does not tell."""
     management = Management(settings)
     management.queues()

@@ -7,7 +7,7 @@ from urllib.error import HTTPError
 
 from common.connection import connect
 from ecomarket import CONSUMERS
-from terminal.config import EXCHANGE, KitError, Settings
+from terminal.config import EXCHANGE, KitError, ScriptSettings
 from terminal.management import ManagementClient, segment
 from terminal.ownership import Probe
 from terminal.urls import BrokerUrl
@@ -35,7 +35,7 @@ class ForeignQueueGuard:
         self._accepted = set[str]()
 
     def require_consent_to_publish(
-        self, request: Request, settings: Settings, is_own_broker: bool
+        self, request: Request, settings: ScriptSettings, is_own_broker: bool
     ) -> None:
         """Raise ConfirmationRequired if the request publishes to a queue that is new to the user.
 
@@ -93,7 +93,7 @@ def _find_reachable_destinations(exchange: str, snapshot: Snapshot) -> set[str]:
     return reached
 
 
-def _find_foreign_destinations(snapshot: Snapshot, settings: Settings) -> set[str]:
+def _find_foreign_destinations(snapshot: Snapshot, settings: ScriptSettings) -> set[str]:
     """Return what receives the exchange's events and is not the kit's."""
     bound = {queue.name for queue in snapshot.queues if queue.bound}
     if snapshot.broker == "up":  # the snapshot lags, and lacks the bindings to other exchanges
@@ -108,7 +108,7 @@ def _find_foreign_destinations(snapshot: Snapshot, settings: Settings) -> set[st
     return bound - temporary - _find_kit_queues(snapshot, settings)
 
 
-def _find_kit_queues(snapshot: Snapshot, settings: Settings) -> set[str]:
+def _find_kit_queues(snapshot: Snapshot, settings: ScriptSettings) -> set[str]:
     """Return the consumers' queues that have the kit's arguments, and not just its names."""
     if snapshot.broker == "up":  # the snapshot lags, so the broker is asked
         with suppress(KitError), connect(settings) as connection, Probe(connection) as probe:
@@ -116,7 +116,7 @@ def _find_kit_queues(snapshot: Snapshot, settings: Settings) -> set[str]:
     return {queue.name for queue in snapshot.queues if queue.kit}
 
 
-def _read_binding_destinations(settings: Settings) -> set[str]:
+def _read_binding_destinations(settings: ScriptSettings) -> set[str]:
     vhost = segment(BrokerUrl(settings.urls[0]).vhost)
     try:
         bindings = ManagementClient.for_settings(settings).request(

@@ -6,7 +6,7 @@ from typing import Any
 
 from common.connection import connect
 from ecomarket import CONSUMERS
-from terminal.config import Settings
+from terminal.config import ScriptSettings
 from terminal.ownership import DeclareAllOrNone, Probe, declarations
 from tools.board.validation import MAX_EVENTS
 from tools.system.wait import wait_until
@@ -20,19 +20,19 @@ MAX_PREFETCH = 65_535  # the field has 16 bits
 DELIVERY_TIMEOUT_S = 1  # after this long without a delivery, another consumer has taken the rest
 
 
-def has_any_consumer_queue(settings: Settings) -> bool:
+def has_any_consumer_queue(settings: ScriptSettings) -> bool:
     """Return whether a queue has the name of one of the consumers' queues. Raises KitError."""
     with connect(settings) as connection, Probe(connection) as probe:
         return any(map(probe.exists, CONSUMERS.values()))
 
 
-def check_declarations_match(settings: Settings, needed: Collection[str]) -> None:
+def check_declarations_match(settings: ScriptSettings, needed: Collection[str]) -> None:
     """Raise QueuesDiffer if the broker would refuse these consumers' queues, or what they need."""
     with connect(settings) as connection, Probe(connection) as probe:
         probe.refuse_differences(settings, declarations(settings, *needed))
 
 
-def declare(settings: Settings) -> None:
+def declare(settings: ScriptSettings) -> None:
     """Declare the exchange and all the queues of the settings, or none. Raises KitError."""
     with connect(settings) as connection:
         DeclareAllOrNone(settings)(connection.channel())

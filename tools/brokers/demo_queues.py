@@ -23,7 +23,7 @@ from ecomarket import simulation
 from terminal.broker.asking import ask, has_exchange
 from terminal.broker.safe_deletion import delete_queues
 from terminal.cli import EXIT_NO_BROKER
-from terminal.config import EXCHANGE, KitError, Settings
+from terminal.config import EXCHANGE, KitError, ScriptSettings
 from tools.system.wait import wait_until
 
 # A user who may declare the kit's queues, by the beginning of their names, may declare these too.
@@ -41,7 +41,7 @@ class IsolationError(KitError):
 
 
 @contextmanager
-def lock_vhost(settings: Settings) -> Iterator[None]:
+def lock_vhost(settings: ScriptSettings) -> Iterator[None]:
     """Keep other demos out of this vhost. Raises IsolationError if one runs in it."""
     held = ExitStack()
     try:
@@ -72,7 +72,7 @@ def has_marker_exchange(connection: Connection) -> bool:
     return has_exchange(connection, MARKER_EXCHANGE)
 
 
-def existing_queues(connection: Connection, settings: Settings) -> list[status.Found]:
+def existing_queues(connection: Connection, settings: ScriptSettings) -> list[status.Found]:
     """Return the kit's queues, with the retry queues of the demo's delays and of the user's."""
     usual = config.load({"RABBITMQ_URL": settings.urls[0]})
     default = map(float, config.DEFAULTS["RETRY_DELAYS"].split(","))
@@ -81,7 +81,7 @@ def existing_queues(connection: Connection, settings: Settings) -> list[status.F
     return [state for state in states if state.ready is not None]
 
 
-def is_used_by_others(connection: Connection, settings: Settings) -> bool:
+def is_used_by_others(connection: Connection, settings: ScriptSettings) -> bool:
     """Return whether anybody but a demo has consumed from the kit's queues, or published there."""
     names = [queue.name for queue in exchange.topology(settings)]
 
@@ -122,7 +122,7 @@ def _has_non_demo_message(connection: Connection, queue: str) -> bool:
     return ask(connection, scan_for_non_demo_message) is not False
 
 
-def delete_unless_used_by_others(connection: Connection, settings: Settings) -> bool:
+def delete_unless_used_by_others(connection: Connection, settings: ScriptSettings) -> bool:
     """Delete a demo's queues and exchange, unless others have used them since.
 
     Return whether the queues were deleted. The marker exchange is deleted in any case.

@@ -24,7 +24,7 @@ from pathlib import Path
 
 from terminal import cli, config, console
 from terminal.broker.greeting import read_greeting
-from terminal.config import KitError, Settings
+from terminal.config import KitError, ScriptSettings
 from terminal.sentences.problems import sentence
 from terminal.urls import BrokerUrl, masked
 from tools.brokers import compose, portable
@@ -75,7 +75,7 @@ MANAGED = (Source.LOCAL, Source.COMPOSE)
 
 def find_broker(
     sources: Iterable[Source] = (*MANAGED, Source.SETTINGS),
-    settings: Settings | None = None,
+    settings: ScriptSettings | None = None,
     must_answer: bool = True,
 ) -> Broker | None:
     """Return the first broker of these sources that answers, or None. Start nothing.
@@ -89,7 +89,7 @@ def find_broker(
     return None
 
 
-def _candidates(source: Source, settings: Settings | None) -> Iterator[Broker]:
+def _candidates(source: Source, settings: ScriptSettings | None) -> Iterator[Broker]:
     if source is Source.LOCAL:
         refuse_stray_node()
         node = local_node()
@@ -103,7 +103,7 @@ def _candidates(source: Source, settings: Settings | None) -> Iterator[Broker]:
         yield from _external_candidates(source, settings or config.load())
 
 
-def _external_candidates(source: Source, settings: Settings) -> Iterator[Broker]:
+def _external_candidates(source: Source, settings: ScriptSettings) -> Iterator[Broker]:
     def at(url: str, description: str, needs_consent: bool = False) -> Broker:
         return ExternalBroker(
             url, resolve_management_url(url, settings), description, needs_consent

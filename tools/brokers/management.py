@@ -13,7 +13,7 @@ from urllib.error import HTTPError
 
 from terminal import cli, console
 from common.plumbing.waiting import breakable
-from terminal.config import ConfigError, KitError, Settings
+from terminal.config import ConfigError, KitError, ScriptSettings
 from terminal.management import ManagementClient, default_address
 from tools.system.wait import wait_until
 
@@ -38,7 +38,7 @@ class AdminClient:
     Its requests raise KitError, and Ctrl-C can interrupt them.
     """
 
-    def __init__(self, url: str, management_url: str, settings: Settings) -> None:
+    def __init__(self, url: str, management_url: str, settings: ScriptSettings) -> None:
         self._client = ManagementClient.for_url(url, management_url, settings.ca_file, TIMEOUT_S)
         self.user = self._client.user
         self.address = management_url
@@ -106,7 +106,7 @@ class AdminClient:
         )
 
 
-def resolve_management_url(url: str, settings: Settings) -> str:
+def resolve_management_url(url: str, settings: ScriptSettings) -> str:
     """Return where the scripts look for the management API of the broker at `url`."""
     return settings.management_url or default_address(url)
 

@@ -21,7 +21,7 @@ from common.plumbing.waiting import breakable
 from terminal.broker.asking import ask
 from terminal.broker.class_vhost import at_home, in_class
 from terminal.broker.safe_deletion import delete_queues
-from terminal.config import KitError, Settings
+from terminal.config import KitError, ScriptSettings
 from terminal.management import API_ERRORS, ManagementClient
 from terminal.sentences.problems import sentence
 from tools.system.wait import wait_until
@@ -46,7 +46,7 @@ HOW_TO_DECLARE = (  # The broker tells only the program that it refuses.
 CODES_FIXED_BY_CONSUMERS = "missing", "binding"  # each consumer declares and binds what it needs
 
 
-def check_alarm(settings: Settings, url: str) -> Finding:
+def check_alarm(settings: ScriptSettings, url: str) -> Finding:
     """Check whether the broker has a memory or disk alarm.
 
     A broker reports alarms only to publishers, so this sends a message that no queue receives."""
@@ -109,7 +109,7 @@ def diagnose_alarm(reason: str) -> Finding:
     return Finding(FAILED, "alarm", detail, advice)
 
 
-def check_queues(settings: Settings) -> list[Finding]:
+def check_queues(settings: ScriptSettings) -> list[Finding]:
     """Return what is wrong with those of the kit's queues that exist, and what is not known."""
     if in_class(settings):  # its consumers keep their failed events in the student's own vhost
         settings = at_home(settings)
@@ -126,7 +126,7 @@ def check_queues(settings: Settings) -> list[Finding]:
     return [Finding(OK, "", NO_CONFLICT, advice), *findings]
 
 
-def check_queue_creation(settings: Settings) -> Finding:
+def check_queue_creation(settings: ScriptSettings) -> Finding:
     """Check that a consumer could create its queues and use the exchange.
 
     The check declares a retry queue with a unique name, and deletes it afterwards.

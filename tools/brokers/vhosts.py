@@ -21,7 +21,7 @@ from common.connection import connect
 from common.plumbing.channels import Connection
 from terminal.broker.asking import has_exchange
 from terminal.broker.class_vhost import is_given_by_a_class, refuse_in_class
-from terminal.config import EXCHANGE, ConfigError, KitError, Settings
+from terminal.config import EXCHANGE, ConfigError, KitError, ScriptSettings
 from terminal.management import ALL_PERMISSIONS, API_ERRORS, ManagementClient, segment
 from terminal.urls import BrokerUrl, masked
 from tools.brokers import demo_queues
@@ -52,7 +52,9 @@ def isolated_url(url: str, management_url: str, delays: str) -> Iterator[str]:
 # ---------------------------------------------------------------- a vhost of its own
 
 
-def _enter_new_vhost(stack: ExitStack, settings: Settings, management: ManagementClient) -> str:
+def _enter_new_vhost(
+    stack: ExitStack, settings: ScriptSettings, management: ManagementClient
+) -> str:
     """Return the URL of a new vhost that is deleted with `stack`, or "" if there can be none."""
     if BrokerUrl(settings.urls[0]).scheme != "amqp":  # the client was not given RABBITMQ_CA_FILE
         return ""
@@ -81,7 +83,7 @@ def _enter_new_vhost(stack: ExitStack, settings: Settings, management: Managemen
     return ""
 
 
-def _in_vhost(settings: Settings, vhost: str) -> Settings:
+def _in_vhost(settings: ScriptSettings, vhost: str) -> ScriptSettings:
     return replace(settings, urls=(BrokerUrl(settings.urls[0]).with_vhost(vhost),))
 
 
@@ -104,7 +106,7 @@ def _is_server_error(error: Exception) -> bool:
     return isinstance(error, HTTPError) and error.code == HTTPStatus.INTERNAL_SERVER_ERROR
 
 
-def _delete_abandoned_vhosts(settings: Settings, management: ManagementClient) -> None:
+def _delete_abandoned_vhosts(settings: ScriptSettings, management: ManagementClient) -> None:
     """Delete each vhost that a demo made, in which none runs and which nobody else has used."""
     made = []
     with suppress(*API_ERRORS):
@@ -122,7 +124,7 @@ def _delete_abandoned_vhosts(settings: Settings, management: ManagementClient) -
                 console.print_line(f"{REMOVED}: el vhost {vhost}.")
 
 
-def _is_abandoned(settings: Settings, management: ManagementClient, vhost: str) -> bool:
+def _is_abandoned(settings: ScriptSettings, management: ManagementClient, vhost: str) -> bool:
     with connect(settings) as connection:
         if demo_queues.is_used_by_others(connection, settings):
             return False
@@ -135,7 +137,7 @@ def _is_abandoned(settings: Settings, management: ManagementClient, vhost: str) 
 
 
 @contextmanager
-def _vhost_of_url(settings: Settings) -> Iterator[str]:
+def _vhost_of_url(settings: ScriptSettings) -> Iterator[str]:
     try:
         refuse_in_class(settings)
     except ConfigError as refusal:
@@ -156,7 +158,7 @@ def _vhost_of_url(settings: Settings) -> Iterator[str]:
         yield settings.urls[0]
 
 
-def _refuse_if_anything_exists(connection: Connection, settings: Settings) -> None:
+def _refuse_if_anything_exists(connection: Connection, settings: ScriptSettings) -> None:
     names = [state.queue.name for state in demo_queues.existing_queues(connection, settings)]
     if names or has_exchange(connection, EXCHANGE):
         raise IsolationError(
@@ -167,7 +169,7 @@ def _refuse_if_anything_exists(connection: Connection, settings: Settings) -> No
         )
 
 
-def _make_room(connection: Connection, settings: Settings, undo: ExitStack) -> None:
+def _make_room(connection: Connection, settings: ScriptSettings, undo: ExitStack) -> None:
     """Delete a student's unused queues until `undo` ends, or they would collect events."""
     existing = demo_queues.existing_queues(connection, settings)
     used = [
@@ -190,12 +192,12 @@ def _make_room(connection: Connection, settings: Settings, undo: ExitStack) -> N
         )
 
 
-def _clean_up(settings: Settings) -> None:
+def _clean_up(settings: ScriptSettings) -> None:
     with connect(settings) as connection:
         if not demo_queues.delete_unless_used_by_others(connection, settings):
             console.print_notice("Las colas de la demo se quedan: otro programa las ha usado.")
 
 
-def _declare_as_usual(settings: Settings) -> None:
+def _declare_as_usual(settings: ScriptSettings) -> None:
     with connect(settings) as connection:
         exchange.declare(connection.channel(), config.load({"RABBITMQ_URL": settings.urls[0]}))

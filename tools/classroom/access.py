@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from urllib.parse import urlsplit
 
 from terminal import cli, config, console
-from terminal.config import KitError, Settings
+from terminal.config import KitError, ScriptSettings
 from terminal.urls import LOCAL_HOSTS, BrokerUrl, endpoints, url_host
 from tools.brokers import compose, lifecycle
 from tools.brokers.accounts import GUEST_HASH_PARAMETER
@@ -62,7 +62,11 @@ class ClassroomBroker:
 
 
 def prepare_broker(
-    existing: Classroom | None, settings: Settings, has_url_flag: bool, host: str | None, yes: bool
+    existing: Classroom | None,
+    settings: ScriptSettings,
+    has_url_flag: bool,
+    host: str | None,
+    yes: bool,
 ) -> tuple[ClassroomBroker, bool]:
     """Return the broker for `classroom up`, and whether it runs only for the class.
 
@@ -87,7 +91,7 @@ def prepare_broker(
     return _ensure_local_broker(existing, settings, host, yes), is_for_class
 
 
-def require_running_broker(classroom: Classroom, settings: Settings) -> ClassroomBroker:
+def require_running_broker(classroom: Classroom, settings: ScriptSettings) -> ClassroomBroker:
     """Return the running broker of an existing class. Raises NoBroker or KitError."""
     if classroom.where == ExternalBroker.kind:
         return _require_same_external_broker(classroom, settings, classroom.host)
@@ -120,7 +124,7 @@ def change_guest_password(administrator: AdminClient) -> None:
 
 
 def _ensure_local_broker(
-    existing: Classroom | None, settings: Settings, host: str | None, yes: bool
+    existing: Classroom | None, settings: ScriptSettings, host: str | None, yes: bool
 ) -> ClassroomBroker:
     """Return the broker of `kit.py broker up`, and start it if necessary."""
     chosen = choose_host_for_students(host, existing.host if existing else "")
@@ -147,7 +151,7 @@ def _is_kit_compose_broker(broker: Broker) -> bool:
     return url.is_local and url.port == compose.AMQP_PORT and compose.has_running_container()
 
 
-def _require_external_broker(settings: Settings, host: str | None) -> ClassroomBroker:
+def _require_external_broker(settings: ScriptSettings, host: str | None) -> ClassroomBroker:
     """Return the broker that the settings name. Raises NoBroker."""
     broker = find_broker([Source.SETTINGS], settings)
     if not broker:
@@ -163,7 +167,7 @@ def _require_external_broker(settings: Settings, host: str | None) -> ClassroomB
 
 
 def _require_same_external_broker(
-    classroom: Classroom, settings: Settings, host: str
+    classroom: Classroom, settings: ScriptSettings, host: str
 ) -> ClassroomBroker:
     """Return the broker that the settings name, which must be the classroom's broker.
 
@@ -180,7 +184,7 @@ def _require_same_external_broker(
 
 
 def _refresh_external_broker_host(
-    classroom: Classroom, settings: Settings, host: str | None
+    classroom: Classroom, settings: ScriptSettings, host: str | None
 ) -> ClassroomBroker:
     """Return the classroom's external broker, with an up-to-date host for the students.
 

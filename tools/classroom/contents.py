@@ -11,7 +11,7 @@ from admin.queues import transit
 from admin.queues.status import sure_depth
 from common.connection import connect
 from common.plumbing.waiting import breakable, in_background
-from terminal.config import KitError, Settings
+from terminal.config import KitError, ScriptSettings
 from terminal.urls import BrokerUrl
 from tools.brokers.management import AdminClient
 from tools.classroom.progress import with_progress
@@ -52,7 +52,7 @@ def count_messages(
 
 
 def _count_ready_messages(
-    settings: Settings, queues: list[str], turns: Semaphore
+    settings: ScriptSettings, queues: list[str], turns: Semaphore
 ) -> dict[str, int]:
     """Return the number of ready messages in each queue.
 

@@ -7,7 +7,7 @@ from pathlib import Path
 
 from terminal import cli, config, console
 from terminal.broker.greeting import read_greeting, require_quorum_queues
-from terminal.config import KitError, Settings
+from terminal.config import KitError, ScriptSettings
 from terminal.urls import BrokerUrl
 from tools.brokers import discovery, lifecycle
 from tools.brokers.base import Broker, NoBroker, warn_if_classroom_closed
@@ -35,11 +35,11 @@ def run(arguments: Namespace) -> int:
     return run_show(*urls)
 
 
-def _load_settings(url: str | None, management_url: str | None) -> Settings:
+def _load_settings(url: str | None, management_url: str | None) -> ScriptSettings:
     return config.load({"RABBITMQ_URL": url, "RABBITMQ_MANAGEMENT_URL": management_url})
 
 
-def _create_admin_client(target: ClassroomBroker, settings: Settings) -> AdminClient:
+def _create_admin_client(target: ClassroomBroker, settings: ScriptSettings) -> AdminClient:
     return AdminClient(target.broker.url, target.broker.management_url, settings)
 
 

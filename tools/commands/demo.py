@@ -10,7 +10,7 @@ from terminal import cli, config, console
 from admin.queues import status
 from common.connection import connect
 from terminal.broker.greeting import read_greeting
-from terminal.config import Settings
+from terminal.config import ScriptSettings
 from tools.brokers import discovery
 from tools.brokers.demo_queues import EMAIL
 from tools.commands.demo_runner import DemoRunner, DemoScript
@@ -56,7 +56,7 @@ def main(yes: bool, full: bool) -> int:
     return cli.EXIT_OK
 
 
-def choose_queue_type(settings: Settings) -> str:
+def choose_queue_type(settings: ScriptSettings) -> str:
     greeting = read_greeting(settings.urls[0], settings.ca_file)
     if not greeting.is_too_old_for_quorum:
         return "quorum"
@@ -65,7 +65,7 @@ def choose_queue_type(settings: Settings) -> str:
     return "classic"
 
 
-def run_all(runner: DemoRunner, settings: Settings) -> None:
+def run_all(runner: DemoRunner, settings: ScriptSettings) -> None:
     consumers = one_event(runner, settings)
     retries(runner, settings)
     dead_letter(runner, settings)
@@ -75,7 +75,7 @@ def run_all(runner: DemoRunner, settings: Settings) -> None:
         runner.stop_script(consumer)
 
 
-def one_event(runner: DemoRunner, settings: Settings) -> list[DemoScript]:
+def one_event(runner: DemoRunner, settings: ScriptSettings) -> list[DemoScript]:
     runner.begin_act(
         "Un evento, dos consumidores",
         "el id. Los dos reciben el mismo evento, cada uno en su cola.",
@@ -113,7 +113,7 @@ def one_event(runner: DemoRunner, settings: Settings) -> list[DemoScript]:
     return [email, loyalty]
 
 
-def retries(runner: DemoRunner, settings: Settings) -> None:
+def retries(runner: DemoRunner, settings: ScriptSettings) -> None:
     runner.begin_act(
         "Un consumidor falla y lo vuelve a intentar",
         "el retardo crece, 1, 2 y 4 s. Por defecto son 5, 30 y 120 s.",
@@ -138,7 +138,7 @@ def retries(runner: DemoRunner, settings: Settings) -> None:
     )
 
 
-def dead_letter(runner: DemoRunner, settings: Settings) -> None:
+def dead_letter(runner: DemoRunner, settings: ScriptSettings) -> None:
     runner.begin_act(
         "El mensaje fallido, con su historial",
         "quién falló, por qué, y cuánto esperó entre un intento y otro.",
@@ -156,7 +156,7 @@ def dead_letter(runner: DemoRunner, settings: Settings) -> None:
     )
 
 
-def repair(runner: DemoRunner, settings: Settings) -> None:
+def repair(runner: DemoRunner, settings: ScriptSettings) -> None:
     runner.begin_act(
         "Arreglado el fallo, se reenvía el mensaje",
         "el mismo id. Vuelve solo a email, y esta vez sale bien.",
@@ -172,7 +172,7 @@ def repair(runner: DemoRunner, settings: Settings) -> None:
     )
 
 
-def permanent(runner: DemoRunner, settings: Settings) -> DemoScript:
+def permanent(runner: DemoRunner, settings: ScriptSettings) -> DemoScript:
     runner.begin_act(
         "Lo que no tiene arreglo no se reintenta",
         "intento 1, y ya es un mensaje fallido. 3 eventos × 3 consumidores = 9.",
@@ -199,7 +199,9 @@ def permanent(runner: DemoRunner, settings: Settings) -> DemoScript:
     return analytics
 
 
-def start_consumer(runner: DemoRunner, settings: Settings, number: int, words: str) -> DemoScript:
+def start_consumer(
+    runner: DemoRunner, settings: ScriptSettings, number: int, words: str
+) -> DemoScript:
     script = runner.start_script(CONSUMERS[number], words=words)
     queue = f"{script.name.split('_')[0]}_queue"
     runner.check_eventually_equal(
@@ -216,15 +218,15 @@ def effects(runner: DemoRunner) -> tuple[int, int, int]:
     return email["emails"], loyalty["accounts"], analytics["events"]
 
 
-def depth(settings: Settings, queue: str) -> int | None:
+def depth(settings: ScriptSettings, queue: str) -> int | None:
     """Messages ready in a queue; None if the queue does not exist."""
     return _counts(settings, queue)[0]
 
 
-def consumers_of(settings: Settings, queue: str) -> int | None:
+def consumers_of(settings: ScriptSettings, queue: str) -> int | None:
     return _counts(settings, queue)[1]
 
 
-def _counts(settings: Settings, queue: str) -> tuple[int | None, int | None]:
+def _counts(settings: ScriptSettings, queue: str) -> tuple[int | None, int | None]:
     with connect(settings) as opened:
         return status.depth(opened, queue) or (None, None)

@@ -156,7 +156,7 @@ def settings() -> Iterator[Finding]:
                 raise
 
 
-def state_dir(loaded: config.Settings) -> Iterator[Finding]:
+def state_dir(loaded: config.ScriptSettings) -> Iterator[Finding]:
     """Try to write to STATE_DIR, or to the nearest parent folder that exists."""
     folder = loaded.state_dir
     try:
@@ -191,7 +191,7 @@ def path_exists(path: Path) -> bool:
     return True
 
 
-def ledgers(loaded: config.Settings) -> Iterator[Finding]:
+def ledgers(loaded: config.ScriptSettings) -> Iterator[Finding]:
     for consumer in CONSUMERS:
         file = loaded.state_dir / f"{consumer}.db"
         if os.path.lexists(file) and (problem := ledger_problem(file)):
@@ -217,7 +217,7 @@ def ledger_problem(file: Path) -> str:
     return "" if verdict == "ok" else "está dañado: apártalo, sin borrarlo"
 
 
-def broker(loaded: config.Settings) -> Iterator[Finding]:
+def broker(loaded: config.ScriptSettings) -> Iterator[Finding]:
     working = []
     for url in loaded.urls:
         parts = BrokerUrl(url)
@@ -260,7 +260,7 @@ def version_and_certificate(greeting: Greeting, queue_type: str) -> Iterator[Fin
         yield WARNING, f"{warning}. {RENEW_CERTIFICATE}"
 
 
-def alarms_and_queues(loaded: config.Settings) -> Iterator[Finding]:
+def alarms_and_queues(loaded: config.ScriptSettings) -> Iterator[Finding]:
     """Ask one node: an alarm of any node blocks the publishers of all."""
     from tools.brokers import readiness
 
@@ -289,7 +289,7 @@ def what_is_there(host: str, port: int) -> str:
     return "responde otro programa, no un broker: páralo, o cambia RABBITMQ_URL"
 
 
-def login(loaded: config.Settings, url: str, endpoint: str) -> Finding:
+def login(loaded: config.ScriptSettings, url: str, endpoint: str) -> Finding:
     """Connect with the user and password of the URL, if pika is installed."""
     if importlib.util.find_spec("pika") is None or cli.old_pika():
         unchecked = "sin pika no se comprueban la contraseña, las alarmas ni las colas"
@@ -338,7 +338,7 @@ def how_to_start_a_broker() -> str:
     )
 
 
-def mail_server(loaded: config.Settings) -> Iterator[Finding]:
+def mail_server(loaded: config.ScriptSettings) -> Iterator[Finding]:
     if not loaded.smtp_url:
         return
     parts = urlsplit(loaded.smtp_url)

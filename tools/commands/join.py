@@ -81,7 +81,7 @@ def save_to_dotenv(values: dict[str, str]) -> None:
         console.print_line(f"{file} usa ahora {shown}.")
 
 
-def log_in(settings: config.Settings, url: str) -> None:
+def log_in(settings: config.ScriptSettings, url: str) -> None:
     """Check the login by opening and closing a connection.
 
     Raises ConfigError, BrokerUnavailable or BrokerUnreachable.

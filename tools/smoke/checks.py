@@ -18,7 +18,7 @@ from common.plumbing.refusals import LOST
 from common.plumbing.waiting import breakable, in_background, never
 from terminal.broker.class_vhost import in_class
 from terminal.broker.greeting import Greeting, read_greeting
-from terminal.config import Settings
+from terminal.config import ScriptSettings
 from terminal.management import API_ERRORS, ManagementClient, segment
 from terminal.urls import BrokerUrl, url_host
 from tools.brokers.probes import RENEW_CERTIFICATE, certificate_expiry_warning
@@ -73,7 +73,7 @@ class SmokeTest:
     Iterating over it runs the test, and yields each step's result as soon as it is known.
     """
 
-    def __init__(self, settings: Settings, prefix: str, timeout_s: float) -> None:
+    def __init__(self, settings: ScriptSettings, prefix: str, timeout_s: float) -> None:
         self._settings = settings
         self._prefix = prefix
         self._timeout_s = timeout_s

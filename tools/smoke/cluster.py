@@ -5,7 +5,7 @@ from urllib.error import HTTPError
 
 from admin.queues.findings import FAILED, NOT_CHECKED, OK, Finding
 from common import exchange
-from terminal.config import Settings
+from terminal.config import ScriptSettings
 from terminal.management import ManagementClient, segment
 from tools.brokers.readiness import check_disk_monitors
 
@@ -43,7 +43,9 @@ def check_nodes(client: ManagementClient, vhost: str) -> list[Finding]:
     ] + disks
 
 
-def check_permissions(client: ManagementClient, vhost: str, settings: Settings) -> list[Finding]:
+def check_permissions(
+    client: ManagementClient, vhost: str, settings: ScriptSettings
+) -> list[Finding]:
     """Check the user's permissions on the kit's real names, which the round trip does not use.
 
     Raises one of API_ERRORS."""

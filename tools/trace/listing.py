@@ -10,7 +10,7 @@ from admin.queues import transit
 from common.dead_letters import LOCK_QUEUE
 from common.exchange import DEAD_LETTER_QUEUE, retry_queue
 from ecomarket import CONSUMERS
-from terminal.config import Settings
+from terminal.config import ScriptSettings
 from terminal.management import ManagementClient, segment
 from terminal.urls import BrokerUrl
 from tools.trace import roles
@@ -29,7 +29,9 @@ EFFECTIVE_POLICY = "effective_policy_definition"
 Policies = dict[str, dict[str, Any]]  # The definitions, by name.
 
 
-def fetch_topology(settings: Settings, asked_at: float, hidden: Collection[str] = ()) -> Topology:
+def fetch_topology(
+    settings: ScriptSettings, asked_at: float, hidden: Collection[str] = ()
+) -> Topology:
     """Return the topology of the vhost in the first URL. Raises what ManagementClient raises.
 
     The `hidden` queues are left out, and so are a framework's control queues and the lock queues
@@ -72,7 +74,7 @@ def fetch_topology(settings: Settings, asked_at: float, hidden: Collection[str] 
 
 
 def probe_topology(
-    settings: Settings, asked_at: float, problem: str, exists: Callable[[str], bool]
+    settings: ScriptSettings, asked_at: float, problem: str, exists: Callable[[str], bool]
 ) -> Topology:
     """Build a topology by checking which of the kit's queue names exist.
 

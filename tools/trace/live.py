@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
 from common.exchange import topology
-from terminal.config import Settings
+from terminal.config import ScriptSettings
 from terminal.urls import BrokerUrl
 from tools.trace.entries import LogEntry
 from tools.trace.polling import BrokerPoller, QueueCounts
@@ -31,7 +31,7 @@ class LiveTracker:
     The caller supplies the wire events. One background thread polls the broker, and another one
     advances the time. A lock ensures that only one thread uses the tracker at a time."""
 
-    def __init__(self, settings: Settings, on_entry: Callable[[LogEntry], None]) -> None:
+    def __init__(self, settings: ScriptSettings, on_entry: Callable[[LogEntry], None]) -> None:
         self._on_entry = on_entry
         self._lock = threading.Lock()
         self._closed = threading.Event()

@@ -19,7 +19,7 @@ from pika.spec import Queue
 from common.plumbing.channels import Channel
 from common.plumbing.parameters import parameters
 from common.plumbing.refusals import LOST
-from terminal.config import Settings
+from terminal.config import ScriptSettings
 from tools.brokers.health import BOARD_CONNECTION_NAME
 from tools.brokers.sync_channel import DECLARE_TIMEOUT_S
 from tools.trace import sentences
@@ -47,7 +47,7 @@ class BrokerPoller(threading.Thread):
     """A thread that polls the broker, and calls `on_result` with each Topology and QueueCounts."""
 
     def __init__(
-        self, settings: Settings, on_result: Callable[[Topology | QueueCounts], None]
+        self, settings: ScriptSettings, on_result: Callable[[Topology | QueueCounts], None]
     ) -> None:
         super().__init__(name="poller", daemon=True)
         self._settings = settings

@@ -6,7 +6,7 @@ from functools import cached_property
 
 from common.exchange import topology as topology_of_the_kit
 from ecomarket import CONSUMERS
-from terminal.config import Settings
+from terminal.config import ScriptSettings
 from tools.trace import dead_lettering, roles
 from tools.trace.broker_queue import BrokerQueue as BrokerQueue
 from tools.trace.routing import UNKNOWN_EXCHANGE as UNKNOWN_EXCHANGE
@@ -247,7 +247,7 @@ class Topology:
 
 
 def build_assumed_topology(
-    settings: Settings, asked_at: float, problem: str, *consumer_queues: str
+    settings: ScriptSettings, asked_at: float, problem: str, *consumer_queues: str
 ) -> Topology:
     """Return what the kit's scripts declare for these consumer queues, or by default for all."""
     queues = topology_of_the_kit(settings, *consumer_queues)
