@@ -225,7 +225,7 @@ def test_an_exclusive_queue_goes_with_its_connection(board, channel):
         # If a listing overtook the message, the tracker could not know that it entered.
         board.wait_for(state=QUEUED)
         wait_for_topology(board)
-    assert "se ha ido con su conexión" in board.wait_for(state=GONE)[0].why
+    assert "se ha ido con su conexión" in board.wait_for(state=LOST)[0].why
 
 
 def test_a_queue_beyond_the_sixty_is_said_not_to_be_shown(board, channel):
