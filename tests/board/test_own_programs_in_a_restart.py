@@ -8,8 +8,8 @@ import re
 import pika
 import pytest
 
-from tests.board.test_own_programs import Student
 from tests.support.browser import PROJECTOR, box, check_layout, expect, has_totals
+from tests.support.own_programs import Student
 
 pytestmark = pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated")
 

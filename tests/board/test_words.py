@@ -2,12 +2,10 @@
 
 import re
 
-import pika
 import pytest
 
-from terminal.urls import BrokerUrl
-from tests.support.board_process import Board
 from tests.support.browser import box, comes_into, dot, expect, inside, on_board, was_shown
+from tests.support.own_programs import Student
 from tests.support.waiting import wait_until
 
 pytestmark = [
@@ -18,28 +16,9 @@ pytestmark = [
 DLQ = "dead_letter_queue"
 
 
-class Student:
-    """A board in front of a vhost with the kit's queues, and its page."""
-
-    def __init__(self, kit, page):
-        self.kit, self.page = kit, page
-        self.board = Board(kit.with_api(), folder=kit.state / "no node")
-        self.board.page.do(do="leave")  # «Tablero libre»
-        page.goto(self.board.url)
-        expect(box(page, "email_queue")).to_be_visible()
-
-    def connect(self, name):
-        """Connect a program of the student's own through the board."""
-        port = re.search(r"RABBITMQ_URL=\S+:(\d+)/", self.board.process.text())[1]
-        url = BrokerUrl(self.kit.url).with_address("127.0.0.1", int(port))
-        parameters = pika.URLParameters(url)
-        parameters.client_properties = {"connection_name": name}
-        return pika.BlockingConnection(parameters)
-
-
 @pytest.fixture
 def student(kit, page):
-    return Student(kit, page)
+    return Student(kit, page, empty=False)
 
 
 def make_dead_letters(student, count):
