@@ -10,6 +10,7 @@ import pytest
 
 from tests.support.browser import PROJECTOR, box, check_layout, expect, has_totals
 from tests.support.own_programs import Student
+from tools.trace.copies import MAX_COPIES_PER_QUEUE
 
 pytestmark = pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated")
 
@@ -34,7 +35,7 @@ def send_seven(channel, exchange, key, properties=None):
 
 
 def assert_only_tienda_has_lost_seven(page, cause):
-    expect(box(page, "pedidos").get_by_text("7 perdidos")).to_be_visible()
+    expect(box(page, "pedidos").get_by_text("7 perdidos", exact=True)).to_be_visible()
     losses = page.locator("#risk-list li").filter(has_text="Hubo una pérdida")
     expect(losses).to_have_text([re.compile(f"^Hubo una pérdida: tienda {cause}")])
     expect(losses).not_to_contain_text("inocente")
@@ -77,6 +78,29 @@ def test_a_loss_is_counted_in_its_queue_and_blamed_on_its_publisher_alone(studen
     assert_only_tienda_has_lost_seven(page, "publica mensajes no persistentes")
     expect(box(page, "saludos")).not_to_contain_text("perdido")
     check_layout(page, "transient-loss", PROJECTOR)
+
+
+def test_losses_say_al_menos_in_a_queue_whose_messages_were_not_all_followed(own_kit, page):
+    """One queue has too many, and the other has some that are older than the board."""
+    with own_kit.channel() as channel:
+        channel.queue_declare("antiguos", durable=True)
+        send_seven(channel, "", "antiguos")
+    student = Student(own_kit, page, empty=False)
+    too_many = MAX_COPIES_PER_QUEUE + 50
+    with student.connect("tienda") as connection:
+        channel = connection.channel()
+        channel.queue_declare("pedidos", durable=True)
+        send_seven(channel, "", "antiguos")
+        channel.confirm_delivery()  # so they come slowly enough to be followed
+        for number in range(too_many):
+            channel.basic_publish("", "pedidos", f"Otro pedido {number}")
+    expect(box(page, "antiguos")).to_contain_text("14 listos")
+    expect(box(page, "pedidos")).to_contain_text(f"{too_many} listos")
+    restart_broker(student)
+    assert own_kit.depth("antiguos") == own_kit.depth("pedidos") == 0
+    for queue, followed in ("antiguos", 7), ("pedidos", MAX_COPIES_PER_QUEUE):
+        expect(box(page, queue).get_by_text(f"al menos {followed} perdidos")).to_be_visible()
+    check_layout(page, "many-losses", PROJECTOR)
 
 
 @pytest.mark.heavy(reason="it restarts the broker once more")

@@ -79,6 +79,16 @@ def test_a_queue_with_more_messages_than_are_followed_says_al_menos(kit, page):
     expect(box(page, "email_queue").locator(".note")).to_contain_text("al menos 15 ")
 
 
+def test_an_exchange_says_al_menos_of_unroutable_messages_that_were_not_followed(kit, page):
+    board = open_board(kit, page, FEW_COPIES.format("MAX_COPIES"))
+    unroutable = page.locator(".unroutable").filter(has_text="sin cola")
+    board.page.agree(do="fail", mode="unroutable", count=1)
+    expect(unroutable).to_have_text("1 sin cola")
+    board.page.agree(do="publish", level=3, count=5, nombre="Ana")  # for each of three queues
+    board.page.agree(do="fail", mode="unroutable", count=1)
+    expect(unroutable).to_have_text("al menos 1 sin cola")
+
+
 def write_acks(log: WrittenLog, program, count: int) -> None:
     for _ in range(count):
         copy = log.publish()["email"]

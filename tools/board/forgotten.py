@@ -26,7 +26,7 @@ class Forgotten:
         self.until = n
         if isinstance(entry, Snapshot):
             self._programs = {f"program:{program.id}": program for program in entry.programs}
-            self._is_partial |= entry.busy or entry.has_missed_deliveries
+            self._is_partial |= entry.busy or entry.has_missed_messages
             return
         self._first_step = self._first_step or n
         holder = self._holders.pop(entry.copy, "")

@@ -101,6 +101,7 @@ class DeliveryTracker:
             # The message is older than the tracker, or arrived when no more copies were tracked.
             state.ready[queue] -= 1
         if state.copies.is_full:
+            state.has_missed_messages = True
             return None
         copy = state.copies.create(state.subjects.get(message), message, True, process)
         copy.queue = queue

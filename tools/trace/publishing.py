@@ -277,6 +277,7 @@ class PublishTracker:
 
     def _create_message_copy(self, event: Published, first_copy: str = "") -> MessageCopy | None:
         if self._state.copies.is_full:
+            self._state.has_missed_messages = True
             return None
         message = event.message
         subject = self._state.subjects.get(message)

@@ -2,7 +2,6 @@
 
 from collections import deque
 from collections.abc import Callable
-from dataclasses import replace
 from operator import attrgetter
 from typing import Any
 
@@ -11,7 +10,7 @@ from tools.trace import risks, sentences
 from tools.trace._control_traffic import is_celery_control_event
 from tools.trace.copies import MessageCopy
 from tools.trace.deliveries import DeliveryTracker
-from tools.trace.entries import LOST, LogEntry, Snapshot
+from tools.trace.entries import LOST, LogEntry
 from tools.trace.inference import BrokerReconciler
 from tools.trace.polling import QueueCounts
 from tools.trace.publishing import PublishTracker
@@ -39,9 +38,7 @@ class MessageTracker:
     rejection is routed too, so it waits for the listing in the same way."""
 
     def __init__(self, vhost: str, on_entry: Callable[[LogEntry], None]) -> None:
-        self._on_entry = on_entry
-        self._has_missed_deliveries = False  # Snapshot.has_missed_deliveries
-        self.state = TrackerState(self._emit_log_entry)
+        self.state = TrackerState(on_entry)
         self.inference = BrokerReconciler(self.state)
         self._republishing = RepublishDetector(self.state)
         self._publishing = PublishTracker(self.state, self._republishing)
@@ -73,7 +70,7 @@ class MessageTracker:
             events.Published: self._publishing.on_published,
             events.Confirmed: self._publishing.on_confirmed,
             events.Returned: self._publishing.on_returned,
-            events.Delivered: self._on_delivered,
+            events.Delivered: self._deliveries.on_delivered,
             events.Settled: self._deliveries.on_settled,
             events.ChannelClosed: self._on_channels_closed,
             events.ConnectionClosed: self._on_channels_closed,
@@ -300,26 +297,6 @@ class MessageTracker:
             name: sum(getattr(counted, name) for counted in self._recent_counts) / BUSY_WINDOW_S
             for name in ("published", "delivered", "settled")
         }
-
-    def _on_delivered(self, event: events.Delivered) -> None:
-        self._has_missed_deliveries |= self.state.copies.is_full
-        self._deliveries.on_delivered(event)
-
-    def _emit_log_entry(self, entry: LogEntry) -> None:
-        """Pass an entry on. A snapshot also says what the steps have left out."""
-        if isinstance(entry, Snapshot):
-            copies = self.state.copies
-            crowded = tuple(
-                queue
-                for queue, ready in self.state.ready.items()
-                if not copies.has_capacity_for_queue(queue)
-                and ready > len(copies.ready_in_queue(queue))
-            )
-            entry = replace(
-                entry, has_missed_deliveries=self._has_missed_deliveries, crowded_queues=crowded
-            )
-            self._has_missed_deliveries = False
-        self._on_entry(entry)
 
     def _on_traffic_counted(self, event: TrafficCounted) -> None:
         was_heavy = self.is_traffic_heavy

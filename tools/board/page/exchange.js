@@ -47,7 +47,8 @@ export class ExchangeBox {
     setText(this._role, kind && takesDeadLetters ? "recibe lo rechazado" : "");
     this.element.classList.toggle("only-dead-letters", takesDeadLetters && !publishers.length);
     setText(this._lastKey, key ? `última clave: ${scene.labels.get(key) ?? key}` : "");
-    setText(this._unroutable, unroutable ? `${unroutable.toLocaleString("es")} sin cola` : "");
+    setText(this._unroutable, unroutable
+      ? work.totalAt(this._place, `${unroutable.toLocaleString("es")} sin cola`) : "");
     setText(this._folded, hiddenQueues
       ? `también a ${plural(hiddenQueues, "cola", "colas")} del kit` : "");
     this._showSources(links.filter(({source, target}) => target === this._place
@@ -79,7 +80,7 @@ export class ExchangeBox {
       this.publishers.replaceChildren(...boxes.map(publisherBox));
     }
     this.publishers.querySelectorAll(".outcomes").forEach(
-      (list, index) => showOutcomes(list, work.sentBy(scene, boxes[index].id), work.isPartial));
+      (list, index) => showOutcomes(list, work.sentBy(scene, boxes[index].id)));
   }
 
   remove() {

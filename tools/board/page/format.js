@@ -16,9 +16,9 @@ export function duration(seconds) {
     minimumFractionDigits: digits, maximumFractionDigits: digits})} s`;
 }
 
-// Every count of what has happened is written here. isPartial: more may have happened, uncounted.
-export function total(text, isPartial) {
-  return isPartial ? `al menos ${text}` : text;
+// Write a count of what has happened. isPartial: it may be too low, which only work.js decides.
+export function total(text, isPartial, isBrief = false) {
+  return isPartial ? `${isBrief ? "≥" : "al menos "}${text}` : text;
 }
 
 export function plural(count, one, many) {

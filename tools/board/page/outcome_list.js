@@ -37,14 +37,13 @@ export function outcomeList() {
 }
 
 // Give a list its outcomes. They are drawn by fitOutcomes(), once the boxes have their sizes.
-// isPartial: too many messages have passed to count them all.
-export function showOutcomes(list, outcomes, isPartial) {
-  lists.set(list, Object.assign(lists.get(list) ?? {named: 0}, {outcomes, isPartial}));
+export function showOutcomes(list, outcomes) {
+  lists.set(list, Object.assign(lists.get(list) ?? {named: 0}, {outcomes}));
   list.parentElement.classList.toggle("has-outcomes", outcomes.totals.size > 0);
 }
 
-export function describeTotals(outcomes, isPartial) {
-  return totalsOf(outcomes, isPartial).map(({text}) => text).join(", ");
+export function describeTotals(outcomes) {
+  return totalsOf(outcomes).map(({text}) => text).join(", ");
 }
 
 export function fitOutcomes(list) {
@@ -53,8 +52,8 @@ export function fitOutcomes(list) {
   if (!state || !list.clientWidth || (state.isThrottled && size === state.size)) {
     return;
   }
-  const {outcomes, isPartial} = state;
-  const totals = describeTotals(outcomes, isPartial);
+  const {outcomes} = state;
+  const totals = describeTotals(outcomes);
   const content = JSON.stringify([totals, outcomes.latest.map(({n, kind}) => [n, kind])]);
   if (content !== state.content || size !== state.size) {
     list.title = totals;
@@ -82,9 +81,10 @@ function drawFullestForm(list, state) {
     }
   }
   // Where only the numbers fit, they still say that they are too low: in words, or with a sign.
-  for (const write of [total, (count, isPartial) => (isPartial ? `≥${count}` : count)]) {
-    list.replaceChildren(...totalsOf(state.outcomes, state.isPartial).map(({kind, count}) => (
-      item(kind, make("strong", "outcome", write(String(count), state.isPartial))))));
+  const {outcomes} = state;
+  for (const isBrief of [false, true]) {
+    list.replaceChildren(...totalsOf(outcomes).map(({kind, count}) => (
+      item(kind, make("strong", "outcome", total(String(count), outcomes.isPartial, isBrief))))));
     if (fits(SMALL_SIZE)) {
       return;
     }
@@ -102,7 +102,8 @@ function throttle(list, state) {
 }
 
 // Yield the items of each form that has all outcomes, from the fullest to the briefest.
-function* completeForms({outcomes, isPartial}) {
+function* completeForms({outcomes}) {
+  const {isPartial} = outcomes;
   const latest = outcomes.latest.filter(({kind}) => KINDS.has(kind));
   const isAll = !isPartial && latest.length === outcomes.count;
   const merged = !isPartial && outcomes.merged?.some(({times}) => times > 1) && outcomes.merged;
@@ -115,20 +116,20 @@ function* completeForms({outcomes, isPartial}) {
 }
 
 // Yield the totals with the names of the latest messages, each time with one name less.
-function* formsWithTotals({outcomes, isPartial, named}) {
+function* formsWithTotals({outcomes, named}) {
   const latest = outcomes.latest.filter(({kind}) => KINDS.has(kind));
-  const totals = totalsOf(outcomes, isPartial);
+  const totals = totalsOf(outcomes);
   const last = latest.filter((outcome, index) => !outcome.name || !latest.slice(index + 1).some(
     ({kind, message}) => kind === outcome.kind && message === outcome.message));
   // Under a steady stream, about as many names fit as last time. Each attempt costs a layout.
-  const isStream = (isPartial || latest.length < outcomes.count) && named > 0;
+  const isStream = (outcomes.isPartial || latest.length < outcomes.count) && named > 0;
   for (let count = Math.min(last.length, isStream ? named + 1 : Infinity); count >= 0; count -= 1) {
     yield [...totals.map(({kind, text}) => item(kind, make("strong", "outcome", text))),
       ...last.slice(last.length - count).map((outcome) => item(outcome.kind, nameOf(outcome)))];
   }
 }
 
-function totalsOf({totals}, isPartial) {
+function totalsOf({totals, isPartial}) {
   return [...KINDS].filter(([kind]) => totals.has(kind)).map(([kind, {one, many}]) => ({
     kind, count: totals.get(kind),
     text: total(plural(totals.get(kind), one, many), isPartial)}));

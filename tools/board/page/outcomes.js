@@ -9,6 +9,7 @@ const REPEATING = new Set(["failed", "rejected", "interrupted"]); // the message
 export class Outcomes {
   constructor() {
     this.totals = new Map(); // kind -> how many outcomes have it
+    this.isPartial = false; // the totals may be too low
     this.latest = []; // oldest first
     // All outcomes, but those that a message has had again and again only once, with their number in
     // `times`. It is null once they are too many.
