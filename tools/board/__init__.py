@@ -13,6 +13,7 @@ interception.py           puts the relay between the programs and the broker
 earlier_connections.py    handles the programs that connected before the board started
 startup.py                starts a broker if there is none
 log.py                    stores the trace for the pages that are open
+forgotten.py              keeps the totals of what that log evicts, as page/forgotten.js does
 server.py                 serves the page, the log and the buttons' requests
 validation.py             checks the fields of a request
 actions.py                executes a request

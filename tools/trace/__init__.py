@@ -30,6 +30,7 @@ queue_names.py  readable names for the queues that the broker has named
 risks.py        the ways of losing events that a program's traffic shows
 risk_list.py    groups and orders them for the page
 messages.py     reads the event and the failure headers of a message
+  redaction.py    hides the secrets in a text that the page shows or saves
 entries.py      the log entries: Step and Snapshot
 sentences.py    the Spanish text of the entries
 refusals.py     the Spanish text for a request that the broker has refused
