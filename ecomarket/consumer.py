@@ -9,10 +9,10 @@ from collections import Counter
 from collections.abc import Callable, Collection, Iterator
 from contextlib import ExitStack
 from contextvars import ContextVar
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from terminal import console
-from common import OutboxSender, exchange, history
+from common import exchange, history
 from common.consuming import crash_loop
 from common.consuming.delivery import Delivery, State
 from common.consuming.subscriber import Subscriber
@@ -21,7 +21,7 @@ from common.errors import FatalError, PermanentError, Stopped
 from common.ledger.sqlite_errors import reproduce_file_error
 from common.plumbing.locations import format_frame_location
 from ecomarket import simulation
-from ecomarket.consuming import copied_scripts, follow_ups, pace
+from ecomarket.consuming import copied_scripts, pace
 from ecomarket.database import problem
 from ecomarket.events import USER_CREATED, InvalidUser, completed, decode, id_of, prepare_copy
 from ecomarket.formats.fields import plain_type, shown
@@ -36,6 +36,9 @@ from terminal.ownership import undoing_on_conflict
 from terminal.sentences import mistakes
 from terminal.sentences.listening import listen
 from terminal.urls import endpoints
+
+if TYPE_CHECKING:
+    from common import OutboxSender
 
 SUMMARY_S = 1  # the summary is printed at most this often
 SLOW_HANDLER_S = 0.4  # with a slower handler, a second process is told why it does not help
@@ -148,6 +151,9 @@ class Consumer(Subscriber):
             if not self.ledger.scope:
                 copied_scripts.warn_of_queue_mismatch(self.name, queue)
         if self._outbox and not self._has_begun:
+            # Few consumers have an outbox, and the others start sooner without its code.
+            from ecomarket.consuming import follow_ups  # noqa: PLC0415
+
             sending = follow_ups.run_outbox_sender(self.settings, self.ledger.path, self._outbox)
             self._sender = self._sending.enter_context(sending)
         RUNNING.set((self.name, self.ledger.scope))

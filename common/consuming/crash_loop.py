@@ -8,7 +8,6 @@ runs. The count is deleted when the handler ends, whether it succeeds or fails, 
 stops the process. The counts are in the file of an SQLiteLedger.
 """
 
-import hashlib
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from typing import Any
@@ -28,6 +27,8 @@ class CrashLoop(PermanentError):
 def key_of(delivery: Delivery, queue: str) -> str:
     """Return what identifies a message of a queue, even if it has no id or cannot be decoded."""
     names = repr((queue, delivery.properties.message_id)).encode()
+    import hashlib  # noqa: PLC0415  Only a redelivery needs it, and it would slow down every start.
+
     return hashlib.sha256(names + delivery.body).hexdigest()
 
 

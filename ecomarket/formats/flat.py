@@ -14,7 +14,7 @@ import re
 import uuid
 from typing import Any, TypeGuard
 
-from ecomarket.formats import cloudevents, fields, times, type_labels
+from ecomarket.formats import cloudevents, fields, times
 from ecomarket.formats.fields import PAGE, TEXT, USER_CREATED, MalformedEvent
 
 SOURCE = ""  # A flat event has no source, and every CloudEvent has one.
@@ -126,6 +126,9 @@ def id_of(content: dict, properties) -> str:
 def user_of(content: dict, properties) -> tuple[str, str, str]:
     """Return the id, name and e-mail address of a new user. Raises MalformedEvent."""
     if not _find_keys_for_field(content, "event_type"):
+        # Its patterns would slow down the start of every script.
+        from ecomarket.formats import type_labels  # noqa: PLC0415
+
         type_labels.refuse_other_type(content, properties)
     if not id_of(content, properties):
         raise MalformedEvent(_NO_ID)

@@ -5,8 +5,6 @@ The files are in a Maildir, STATE_DIR/outbox, and they stay there.
 
 import os
 from collections.abc import Iterator
-from email import message_from_bytes  # unlike email.parser, it loads the parser only when called
-from email.utils import mktime_tz, parseaddr, parsedate_tz
 from pathlib import Path
 from typing import NamedTuple
 
@@ -82,6 +80,10 @@ def _read_emails_to_import(maildir: Path, ledger: Ledger) -> Iterator[Email]:
 
 
 def _parse_email(event_id: str, message: bytes) -> Email:
+    # Few folders have such files, and these imports would slow down every start.
+    from email import message_from_bytes  # noqa: PLC0415
+    from email.utils import mktime_tz, parseaddr, parsedate_tz  # noqa: PLC0415
+
     headers = message_from_bytes(message)
     date = parsedate_tz(str(headers["Date"]))
     recipient = parseaddr(str(headers["To"]))[1]

@@ -3,7 +3,6 @@
 A parser raises ValueError for any other value, and ADVICE says what to write instead.
 """
 
-import email.utils
 import re
 from collections.abc import Collection
 from urllib.parse import SplitResult, unquote
@@ -104,6 +103,8 @@ def split_sender(sender: str) -> tuple[str, str]:
     name, bracket, address = sender.rpartition("<")
     if not (bracket and address.endswith(">")):
         return "", sender
+    import email.utils  # noqa: PLC0415  It would slow down every start.
+
     return email.utils.unquote(name.strip()), address.removesuffix(">")
 
 
