@@ -1,5 +1,6 @@
 """`setup_queues.py --check` gets its ✔ only for what it has checked."""
 
+import itertools
 import json
 import re
 from contextlib import closing, suppress
@@ -142,9 +143,14 @@ def test_an_overflow_that_ends_at_least_once_dead_lettering_is_named(kit):
     kit.declare()
     checked = kit.with_api().call(SETUP, "--check")
     assert checked.returncode == 1 and "overflow = drop-head en email_queue" in checked.stdout
-    wait_until(
-        lambda: re.search(f"Falling back.*{vhost_of(kit)}", kit.node.log()), "the broker's warning"
-    )
+    lengths = itertools.count(1000)
+
+    def has_warned() -> bool:
+        # The broker drops lines of its log in a burst, and warns again at each change of policy.
+        put_policies(kit, "email_queue", {"overflow": "drop-head", "max-length": next(lengths)})
+        return bool(re.search(f"Falling back.*{vhost_of(kit)}", kit.node.log()))
+
+    wait_until(has_warned, "the broker's warning")
 
 
 @pytest.mark.parametrize("harm_is_skipped", [False, True])
