@@ -128,6 +128,13 @@ def test_a_program_sees_neither_the_teachers_variables_nor_the_kit_itself(run, m
     assert said == "kit {}\nNone\n"
 
 
+def test_a_topology_that_is_handed_in_alone_runs_with_the_rest_of_the_kit(run):
+    topology = (ROOT / "ecomarket" / "__init__.py").read_text("utf-8") + 'CONSUMERS["sms"] = "q"'
+    text = "from ecomarket.consumer import Consumer\nfrom ecomarket import CONSUMERS\n"
+    _, said = run({"ana.py": text + "print(CONSUMERS['sms'])", "ecomarket/__init__.py": topology})
+    assert said == "q\n"
+
+
 def test_the_kits_env_file_is_not_copied_for_a_program_beside_it(tmp_path, monkeypatch):
     monkeypatch.setattr(_hand_in_files, "ROOT", tmp_path)
     write(

@@ -105,6 +105,7 @@ def test_the_packages_of_an_earlier_kit_have_no_rows(tmp_path):
     packages = (
         "common/__init__.py common/_batch.py terminal/__init__.py terminal/cli.py"
         " terminal/config.py ecomarket/__init__.py ecomarket/ledger.py ecomarket/_wal.py"
+        " ecomarket/web/_bad_json.py queue_admin/status.py kit_compat/finder.py"
     )
     write(tmp_path, dict.fromkeys(packages.split(), "A = 1"))
     write(tmp_path, {"reto1.py": "from terminal import cli"})

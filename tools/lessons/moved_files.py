@@ -39,4 +39,6 @@ MOVED = {
     "ecomarket/mail.py": "ecomarket/mail/__init__.py",
     "ecomarket/maildir.py": "ecomarket/state/maildir.py",
     "ecomarket/smtplib_host.py": "ecomarket/mail/__init__.py",
+    "ecomarket/web/_bad_json.py": "ecomarket/web/_json_body.py",
 }
+EARLIER_PACKAGES = "dead_letter_admin", "kit_compat", "queue_admin"
