@@ -102,6 +102,9 @@ def _copy(folder: Path, update: bool) -> list[str]:
         for name in obsolete:
             if obsolete[name] == written[name]:
                 remove(folder, name)
+            else:
+                backup = move_to_backup(folder / name).name
+                console.print_line(f"El kit ya no usa {name}, y el tuyo se llama ahora {backup}.")
     write(folder / WRITTEN, json.dumps(new, indent=0).encode())
     return [] if update else differing
 
