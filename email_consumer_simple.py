@@ -80,7 +80,7 @@ def main(argv=None):
         # The broker keeps each event until its ack. If this process dies first,
         # it delivers the event again; once() skips what was committed.
         # basic_ack, retry and dead_letter only note what to do. The loop does
-        # it: first the commit, then the ack. These are the real calls:
+        # it: first the commit, then the ack. To see the real lines:
         #   connect      open_connection() in common/connection.py
         #   backoff      backoff_s() in common/connection.py
         #   ack          _ack() in common/consuming/batch.py

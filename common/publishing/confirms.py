@@ -298,7 +298,9 @@ class ConfirmLoop:
     # ------------------------------------------------------------ on pika's threads
 
     def _publish_next_batch(self, channel: Channel) -> None:
-        """Publish the next batch. On this thread pika never waits, not even during an alarm."""
+        """Publish the next batch: a publisher's events, or a consumer's copies of failed ones.
+
+        On this thread pika never waits, not even during an alarm."""
         self._write_expected_until = 0.0
         if channel is not self.broker.channel:  # It was replaced after this call was scheduled.
             return
