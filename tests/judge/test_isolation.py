@@ -128,10 +128,12 @@ def test_a_program_sees_neither_the_teachers_variables_nor_the_kit_itself(run, m
     assert said == "kit {}\nNone\n"
 
 
-def test_a_topology_that_is_handed_in_alone_runs_with_the_rest_of_the_kit(run):
+@pytest.mark.parametrize("beside", [[], ["ecomarket/desktop.ini", "ecomarket/__init__.py.orig"]])
+def test_a_topology_that_is_handed_in_alone_runs_with_the_rest_of_the_kit(run, beside):
     topology = (ROOT / "ecomarket" / "__init__.py").read_text("utf-8") + 'CONSUMERS["sms"] = "q"'
     text = "from ecomarket.consumer import Consumer\nfrom ecomarket import CONSUMERS\n"
-    _, said = run({"ana.py": text + "print(CONSUMERS['sms'])", "ecomarket/__init__.py": topology})
+    files = {"ana.py": text + "print(CONSUMERS['sms'])", "ecomarket/__init__.py": topology}
+    _, said = run(files | dict.fromkeys(beside, ""))
     assert said == "q\n"
 
 

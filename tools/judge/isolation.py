@@ -133,9 +133,9 @@ class IsolatedCopy:
             copy = shutil.copytree if path.is_dir() else shutil.copy2
             copy(path, self._work / "kit" / path.name)
         topology = self.folder / config.TOPOLOGY_FILE
-        if [*topology.parent.glob("*")] == [topology]:  # Alone, it would hide the kit's package.
+        # As the only module of its folder, the topology would hide the kit's package.
+        if [*topology.parent.rglob("*.py")] == [topology]:
             topology.replace(self._work / "kit" / config.TOPOLOGY_FILE)
-            topology.parent.rmdir()
 
     def _create_python(self) -> str:
         """Create a virtual environment with the guard and this Python's packages.
