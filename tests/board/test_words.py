@@ -4,7 +4,17 @@ import re
 
 import pytest
 
-from tests.support.browser import box, comes_into, dot, expect, inside, on_board, was_shown
+from tests.support.browser import (
+    EMAIL,
+    box,
+    comes_into,
+    dot,
+    expect,
+    has_totals,
+    inside,
+    on_board,
+    was_shown,
+)
 from tests.support.own_programs import Student
 from tests.support.waiting import wait_until
 
@@ -101,6 +111,15 @@ def test_a_replayed_dead_letter_is_not_said_to_be_deleted(student, by_kit):
     expect(page.locator("#life .steps")).to_contain_text(re.compile("mensaje fallido.*reenviado"))
     assert "borrado" not in history(page).all_inner_texts()
     expect(box(page, DLQ)).not_to_contain_text("borrado")
+
+
+def test_a_failed_message_without_an_id_is_not_counted_as_processed(student):
+    student.board.page.agree(do="start", consumer="email")
+    with student.connect("registro") as connection:
+        for _ in range(2):
+            connection.channel().basic_publish("user_events", "", b'{"user": "ana"}')
+    student.kit.wait_for_depth(DLQ, 2)
+    has_totals(box(student.page, EMAIL), "2 fallos")
 
 
 def test_a_password_is_neither_on_the_wall_nor_in_the_saved_file(student, tmp_path):

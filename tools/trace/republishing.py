@@ -62,10 +62,14 @@ class RepublishDetector:
         def is_source_queue(queue: str) -> bool:
             return queue == failure.queue if failure else state.topology.is_dead_letter_queue(queue)
 
-        candidates = [
+        # If a message has no id, its consumer gives one to the copy, so only the bodies are equal.
+        same_message = state.copies.find_by_message(state.subjects.get(message).id) or [
             copy
-            for copy in state.copies.find_by_message(state.subjects.get(message).id)
-            if copy.delivery and is_source_queue(copy.queue)
+            for copy in state.copies.all_unacked()
+            if copy.holder is process and copy.body_hash == hash(message.body)
+        ]
+        candidates = [
+            copy for copy in same_message if copy.delivery and is_source_queue(copy.queue)
         ]
         # Prefer a copy that has no outcome yet, and then one that this process holds. An event has
         # a dead letter for each queue in which it failed, and each is replayed to its own.
