@@ -17,6 +17,7 @@ from tools.trace.redaction import hide_secrets
         ('{"contrase\\u00f1a": "gato', '{"contrase\\u00f1a": "***'),
         ('{"CONTRASEÑA": "ga"to", "n": 1}', '{"CONTRASEÑA": "***", "n": 1}'),
         ('{"pin": 7351, "n": 1}', '{"pin": ***, "n": 1}'),
+        ('{"tokens": ["gato"]}', '{"tokens": ***}'),
         ('{"pin": 7351}', '{"pin": ***}'),
         ('{"credentials": {"a": ["gato"]}, "n": 1}', '{"credentials": ***, "n": 1}'),
         ('{"secretos": ["gato", "per', '{"secretos": ***'),

@@ -15,7 +15,7 @@ MAX_FIELD_NAME = 60
 
 # These three are searched in a field's name, as _is_secret_name() spells it: "x api key".
 SECRET_NAME = re.compile(
-    r"pass ?(word|wd|phrase|code)|contra ?sen|secret(?!ar)|token\b|creden[tc]ial|authorization"
+    r"pass ?(word|wd|phrase|code)|contra ?sen|secret(?!ar)|tokens?\b|creden[tc]ial|authorization"
     r"|\b(pass|pwd|pw|psw|pin|cvv|cvc|otp|jwt|auth|cookies?|autorizacion|claves?)\b"
     r"|(api|private|access|signing|encryption) ?key|llave (de )?(api|privada|acceso)"
 )
