@@ -226,6 +226,22 @@ def test_a_number_of_events_without_a_path_counts_those_that_are_published(
     assert player.is_done == is_done
 
 
+def test_each_publishing_task_counts_its_own_publications_also_of_one_body(tmp_path):
+    tasks = "\n  publicar cuántos=3 -> 3 eventos\n  publicar cuántos=2 -> 2 eventos"
+    player = StepPlayer(
+        lesson_of(tmp_path, f"[a]\nhaz ={tasks}"), 0, Snapshot(0, 0, "up", "", (), ())
+    )
+    for number in range(5):
+        assert not player.is_done
+        first = Step(
+            0, 0, f"a{number}", "hola", "hola", "", PUBLISHED, "exchange:x", "", publisher="1"
+        )
+        player.handle_trace_entry(first)
+        player.handle_trace_entry(replace(first, copy=f"b{number}", first_copy=first.copy))
+        player.complete_satisfied_tasks()
+    assert player.is_done
+
+
 def test_a_lesson_is_read_as_people_type_it(tmp_path):
     lesson = lesson_of(
         tmp_path,

@@ -183,7 +183,7 @@ class ConditionChecker:
         self._paths: dict[str, dict[str, list[str]]] = {}
         self._copies: dict[str, tuple[str, str]] = {}  # copy id -> queue alias and last state
         self._outbox = 0
-        self.published: set[str] = set()  # the ids of new messages, up to MAX_MESSAGES
+        self.published: set[str] = set()  # a key for each publication, up to MAX_MESSAGES
         self.reset_for_new_task()
         self.handle_trace_entry(snapshot)
 
@@ -280,7 +280,8 @@ class ConditionChecker:
     def _handle_message_step(self, step: Step) -> None:
         alias, previous_state = self._copies.pop(step.copy, ("", ""))
         if _is_publication(step, previous_state) and len(self.published) < MAX_MESSAGES:
-            self.published.add(step.message)
+            # Only a publish that was seen can be told from another one with the same id or body.
+            self.published.add((step.first_copy or step.copy) if step.publisher else step.message)
         alias = alias or self._find_queue_alias(step)
         if step.state not in entries.LEAVING:
             self._copies[step.copy] = alias, step.state

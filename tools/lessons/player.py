@@ -285,6 +285,8 @@ class StepPlayer:
         self._is_restarting = False
         self._observer.reset_for_new_task()
         if task := self.current_task:
+            if task.action["do"] in actions.PUBLISHING_ACTIONS:
+                self._observer.published.clear()  # What an earlier task published is not its work.
             self._starts.update(
                 name for name in CONSUMERS if _may_start_consumer(task.action, name)
             )
