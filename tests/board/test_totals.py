@@ -9,7 +9,7 @@ from tests.support.browser import EMAIL, SCREENS, box, expect, has_totals, on_bo
 from tests.support.waiting import wait_until
 from tests.support.written_board import WrittenBoard, WrittenLog
 from tools.board import log as board_log
-from tools.trace.entries import as_json
+from tools.trace.entries import LOST, as_json
 
 EVENTS = 40
 LOYALTY = "Consumidores de loyalty_queue"
@@ -124,6 +124,20 @@ def test_forgotten_entries_count_only_as_far_as_they_are_known(
     board.shutdown()
 
 
+def test_a_loss_is_still_shown_when_the_log_has_forgotten_it(page, monkeypatch):
+    monkeypatch.setattr(board_log, "MAX_BYTES", 30_000)
+    log = WrittenLog()
+    email = log.start("email")
+    for _ in range(7):
+        log.step(log.publish()["loyalty"], LOST, "queue:loyalty_queue", "Se perdió.")
+    write_acks(log, email, EVENTS)
+    board = WrittenBoard(log)
+    page.goto(board.url)
+    expect(box(page, "loyalty_queue").locator(".note")).to_have_text("al menos 7 perdidos")
+    assert not on_board(page, "log.entries.some(({step}) => step?.state === 'lost')")
+    board.shutdown()
+
+
 def test_a_paused_page_keeps_the_totals_of_what_its_own_log_forgets(page):
     def with_small_log(route) -> None:
         source = route.fetch().text().replace("30_000", "100").replace("3_000", "50")
@@ -137,10 +151,12 @@ def test_a_paused_page_keeps_the_totals_of_what_its_own_log_forgets(page):
     expect(page.locator(".program")).to_have_count(1)
     page.get_by_role("button", name="Pausa").click()
     known = len(log.entries)
+    log.step(log.publish()["loyalty"], LOST, "queue:loyalty_queue", "Se perdió.")
     write_acks(log, email, EVENTS)
     entries = [as_json(entry) for entry in log.entries[known:]]
     on_board(page, "argument.forEach((entry) => receive([entry]))", entries)
     assert on_board(page, "log.entries.length") <= 100
     page.get_by_role("button", name="Seguir").click()
     has_totals(box(page, EMAIL), f"{EVENTS} acks")
+    expect(box(page, "loyalty_queue").locator(".note")).to_have_text("al menos 1 perdido")
     board.shutdown()

@@ -6,13 +6,13 @@ page/forgotten.js goes on from these counts when the page's own log is full.
 from collections import Counter
 from typing import Any
 
-from tools.trace.entries import HELD, ClientProgram, LogEntry, Snapshot, Step
+from tools.trace.entries import GONE, HELD, LOST, ClientProgram, LogEntry, Snapshot, Step
 
 MAX_COUNTS = 2_000  # Each temporary queue adds some, so they need a limit.
 
 
 class Forgotten:
-    """How the deliveries in the evicted entries ended."""
+    """How the deliveries in the evicted entries ended, and what was lost or deleted."""
 
     def __init__(self) -> None:
         self.until = 0  # the number of the last evicted entry
@@ -21,6 +21,7 @@ class Forgotten:
         self._programs: dict[str, ClientProgram] = {}  # by place, those of the last snapshot
         self._holders: dict[str, str] = {}  # copy -> the place of the program that has it
         self._settled = Counter[tuple[str, str, bool, str, str, str]]()
+        self._removed = Counter[tuple[str, str, str]]()  # by place, state and reason
 
     def add(self, n: int, entry: LogEntry) -> None:
         self.until = n
@@ -29,6 +30,8 @@ class Forgotten:
             self._is_partial |= entry.busy or entry.has_missed_messages
             return
         self._first_step = self._first_step or n
+        if entry.state in (LOST, GONE) and len(self._removed) < MAX_COUNTS:
+            self._removed[entry.place, entry.state, entry.reason] += 1
         holder = self._holders.pop(entry.copy, "")
         if entry.state == HELD:
             self._holders[entry.copy] = entry.place
@@ -49,4 +52,5 @@ class Forgotten:
             "is_partial": self._is_partial,
             "holders": self._holders,
             "settled": list(self._settled.items()),
+            "removed": list(self._removed.items()),
         }

@@ -39,7 +39,8 @@ export class ExchangeBox {
   show({kind, publishers}, links, scene, work, hiddenQueues) {
     const {unroutable} = work.at(this._place);
     const key = kind === "fanout" ? "" : work.lastPublish(this._place)?.key;
-    const absence = work.lastPublish(this._place) ? "no existe" : "no existe todavía";
+    const mayHaveExisted = work.lastPublish(this._place) || work.hasForgotten;
+    const absence = mayHaveExisted ? "no existe" : "no existe todavía";
     setText(this._kind, kind ? `exchange ${kind}` : absence);
     this.element.classList.toggle("missing", !kind);
     const takesDeadLetters = links.some(
