@@ -43,6 +43,7 @@ def assert_only_tienda_has_lost_seven(page, cause):
     expect(page.locator(".dot.lost")).to_have_count(0)
 
 
+@pytest.mark.only_on_rabbitmq("3.10", reason="4.3 keeps an exchange that is not durable")
 def test_a_programs_messages_stay_under_it_when_a_restart_takes_its_exchange(student, page):
     with student.connect("pagos") as connection:
         channel = connection.channel()
@@ -98,12 +99,16 @@ def test_losses_say_al_menos_in_a_queue_whose_messages_were_not_all_followed(own
     expect(box(page, "pedidos")).to_contain_text(f"{too_many} listos")
     restart_broker(student)
     assert own_kit.depth("antiguos") == own_kit.depth("pedidos") == 0
-    for queue, followed in ("antiguos", 7), ("pedidos", MAX_COPIES_PER_QUEUE):
-        expect(box(page, queue).get_by_text(f"al menos {followed} perdidos")).to_be_visible()
+    expect(box(page, "antiguos").locator(".note")).to_have_text("al menos 7 perdidos")
+    # Messages that are published before the board knows their queue are followed beyond the limit.
+    bounds = [f"al menos {count}" for count in range(MAX_COPIES_PER_QUEUE, too_many + 1)]
+    true_notes = re.compile(f"^({too_many}|{'|'.join(bounds)}) perdidos$")
+    expect(box(page, "pedidos").locator(".note")).to_have_text(true_notes)
     check_layout(page, "many-losses", PROJECTOR)
 
 
 @pytest.mark.heavy(reason="it restarts the broker once more")
+@pytest.mark.only_on_rabbitmq("3.10", reason="4.3 refuses a shared queue that is not durable")
 def test_a_queue_that_a_restart_takes_stays_drawn_with_its_losses(student, page):
     with student.connect("tienda") as connection:
         channel = connection.channel()
