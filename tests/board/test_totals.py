@@ -89,6 +89,17 @@ def test_an_exchange_says_al_menos_of_unroutable_messages_that_were_not_followed
     expect(unroutable).to_have_text("al menos 1 sin cola")
 
 
+def test_an_unroutable_message_is_still_counted_when_the_log_has_forgotten_it(kit, page):
+    board = open_board(kit, page, SMALL_LOG)
+    board.page.agree(do="fail", mode="unroutable", count=1)
+    unroutable = page.locator(".unroutable").filter(has_text="sin cola")
+    expect(unroutable).to_have_text("1 sin cola")
+    publish(kit, board)
+    page.reload()
+    expect(unroutable).to_have_text("al menos 1 sin cola")
+    assert not on_board(page, "log.entries.some(({step}) => step?.state === 'lost')")
+
+
 def write_acks(log: WrittenLog, program, count: int) -> None:
     for _ in range(count):
         copy = log.publish()["email"]

@@ -31,7 +31,8 @@ class Forgotten:
             return
         self._first_step = self._first_step or n
         if entry.state in (LOST, GONE) and len(self._removed) < MAX_COUNTS:
-            self._removed[entry.place, entry.state, entry.reason] += 1
+            place = f"exchange:{entry.exchange}" if entry.place == "exchange" else entry.place
+            self._removed[place, entry.state, entry.reason] += 1
         holder = self._holders.pop(entry.copy, "")
         if entry.state == HELD:
             self._holders[entry.copy] = entry.place

@@ -425,8 +425,8 @@ def _parse_tasks(value: MultilineValue, queues: conditions.QueueAliasRegistry) -
             until = conditions.parse(until_text, queues, line.add_warning) if until_text else None
             if until and until.published and action["do"] not in actions.PUBLISHING_ACTIONS:
                 line.add_warning(
-                    "sin estados como «email: ack», «eventos» cuenta los que se publican en el"
-                    " paso, y esta acción no publica"
+                    "sin estados como «email: ack», «eventos» cuenta los que se publican,"
+                    " y esta acción no publica"
                 )
             if until and conditions.OUTBOX in until.counts:
                 outbox_lines.append(line)
