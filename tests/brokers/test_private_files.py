@@ -61,6 +61,7 @@ def test_an_env_that_already_has_the_password_becomes_private_too(dotenv):
     assert not open_to_others(dotenv)
 
 
+@pytest.mark.slow  # The quick tests also run without root.
 def test_under_sudo_env_keeps_its_owner(dotenv):
     if os.geteuid() != 0:
         pytest.skip("it needs root")
