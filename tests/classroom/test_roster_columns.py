@@ -1,5 +1,7 @@
 """Which columns of a class list hold the name. Accounts are matched by the name that is read."""
 
+from itertools import permutations
+
 import pytest
 
 from tools.classroom.roster import InvalidRoster, read_names
@@ -139,3 +141,44 @@ def test_a_student_with_only_a_code_on_github_is_not_left_out(tmp_path):
 )
 def test_name_columns_that_the_teacher_added_to_githubs_roster_are_read(tmp_path, header, cells):
     assert names_in(tmp_path, f"{GITHUB},{header}", f"Ana G,anag,1,,{cells}") == ["Ana Gil Mas"]
+
+
+def in_every_order(header, row):
+    columns = zip(header.split(";"), row.split(";"))
+    return [[";".join(cells) for cells in zip(*order)] for order in permutations(columns)]
+
+
+@pytest.mark.parametrize(
+    "header, row",
+    [
+        ("Nombre (nombre original);Nombre;Apellido;Duración", "iPhone de Ana;Ana;López;5"),
+        ("Nombre (nombre original);Nombre;Apellido;Duración", "iPad (Ana López);Ana;López;5"),
+        ("Nombre (nombre original);Nombre;Apellido", "Ana;Ana;López"),
+        ("Nombre completo;Nombre;Apellidos", "Leo Paz;Ana;Gil"),
+        ("Alumno;Nombre;Apellido 1;Apellido 2", "Ana Paz;Ana;Gil;Mora"),
+        ("Nombre;First name;Apellidos", "Ana;Leo;Gil"),
+        ("Nombre;Apellidos;Last name", "Ana;Gil;Paz"),
+    ],
+)
+def test_name_columns_that_disagree_are_refused_in_any_order(tmp_path, header, row):
+    for lines in in_every_order(header, row):
+        with pytest.raises(InvalidRoster, match=r"^La línea 2 .* no dice qué es el nombre"):
+            names_in(tmp_path, *lines)
+
+
+@pytest.mark.parametrize(
+    "header, row, name",
+    [
+        ("Nombre (nombre original);Nombre;Apellido;Salida", "Ana Gil (iPad);Ana;Gil;5", "Ana Gil"),
+        ("Alumno;Nombre;Apellidos", "Ana Gil;Ana María;Gil Mora", "Ana Gil"),
+        ("Alumno;Nombre;Apellidos", "Ana Muñoz Mora;ANA;MUNOZ", "Ana Muñoz Mora"),
+        ("Alumno;Nombre;Apellidos", "Ana Gil;-;-", "Ana Gil"),
+        ("Alumno;Nombre;Apellidos", "王伟;伟;王", "王伟"),
+        ("Alumno;Nombre;Apellidos", "Francisco Gil;Paco;Gil", "Francisco Gil"),
+        ("Alumno;Nombre;Segundo apellido", "Ana Gil;Ana;Mora", "Ana Gil"),
+        ("Nombre;First name;Apellidos", "Ana;Ana Luz;Gil", "Ana Luz Gil"),
+    ],
+)
+def test_name_columns_that_agree_are_read_in_any_order(tmp_path, header, row, name):
+    for lines in in_every_order(header, row):
+        assert names_in(tmp_path, *lines) == [name]
