@@ -13,9 +13,12 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field
+from typing import Any
 
+from pika.frame import decode_frame
 from pika.spec import Basic, Channel, Connection
 
+from terminal.urls import BrokerUrl
 from tools.system.wait import wait_until
 from tools.wire.channels import EventEmitter
 from tools.wire.decoder import ConnectionDecoder
@@ -40,6 +43,7 @@ PUBLISH = Basic.Publish.INDEX.to_bytes(4, "big")
 DELIVER = Basic.Deliver.INDEX.to_bytes(4, "big")
 ACK = Basic.Ack.INDEX.to_bytes(4, "big")
 CLOSE_METHODS = {method.INDEX.to_bytes(4, "big") for method in (Channel.Close, Connection.Close)}
+LOGIN_METHODS = {each.INDEX.to_bytes(4, "big") for each in (Connection.StartOk, Connection.Open)}
 
 # Actions that `on_message` receives, besides the client's "ack", "nack" and "reject".
 FIRST_DELIVERY = "first"
@@ -172,6 +176,7 @@ class AmqpProxy:
         self.published = 0  # Number of messages that were forwarded to the broker.
         self.accepted = 0  # Number of connections so far.
         self.refusal = ""  # The broker's reply text when it last closed a channel or a connection.
+        self.login: BrokerUrl | None = None  # If set, it replaces each client's login and vhost.
         self._connections: set[ProxiedConnection] = set()
         self._breakpoint: Breakpoint | None = None
         self._listener = Listener(self._serve_client)
@@ -281,11 +286,22 @@ class AmqpProxy:
                     for event in events:
                         self._on_event(event)
                     if from_client:
-                        frame = self.rewrite_for_broker(frame)
+                        frame = self.rewrite_for_broker(self._with_login(connection, frame))
                     sink.sendall(frame)
         if from_client:
             time.sleep(LINGER_S)
         self._close_connection(connection)
+
+    def _with_login(self, connection: ProxiedConnection, frame: bytes) -> bytes:
+        if not self.login or connection.method_id(frame) not in LOGIN_METHODS:
+            return frame
+        parsed: Any = decode_frame(frame)[1]
+        if isinstance(parsed.method, Connection.Open):
+            parsed.method.virtual_host = self.login.vhost
+        else:
+            parsed.method.mechanism = "PLAIN"
+            parsed.method.response = f"\0{self.login.user}\0{self.login.password}"
+        return parsed.marshal()
 
     def _cut_connection(self, connection: ProxiedConnection) -> None:
         connection.is_cut = True
