@@ -11,7 +11,7 @@ import signal
 import sys
 from collections import Counter
 from collections.abc import Callable
-from contextlib import ExitStack
+from contextlib import ExitStack, nullcontext
 from typing import NamedTuple
 
 import pytest
@@ -24,8 +24,10 @@ from tests.support.paths import PACKAGES, ROOT
 from tools import environment
 from tools.brokers import compose, discovery, external, lifecycle, node
 from tools.classroom import store
-from tools.commands import board
+from tools.commands import board, grade
 from tools.commands import test as test_command
+from tools.judge import brokers
+from tools.judge.results import ChallengeResult
 from tools.system import dev_tools, piped_input
 from tools.system.ports import free_port
 
@@ -44,6 +46,7 @@ QUESTIONS = {
     "install_rabbitmq": ["discovery.require_server"],
     "set_old_data_aside": ["local._move_data_to_backup"],
     "install_test_tools": ["test.install_tools"],
+    "run_an_unguarded_program": ["grade._explain_why_not_run"],
     "discard": ["discarding.question"],
     "reset": ["deletion._require_confirmation"],
     "reset_with_force": ["deletion._require_confirmation"],
@@ -328,6 +331,20 @@ def install_rabbitmq(without_broker, start_nothing, monkeypatch):
     monkeypatch.setattr(discovery, "has_apt", lambda: True)
     monkeypatch.setattr(discovery, "install_rabbitmq", lambda: installed.append("rabbitmq"))
     return Scene(without_broker, "kit.py broker up", installed.copy)
+
+
+@pytest.fixture
+def run_an_unguarded_program(computer, kit, monkeypatch):
+    """tests/judge/test_guard.py has such a program graded."""
+    commands = []
+
+    def run(_broker, command, number, seed, **_):
+        commands.append(command)
+        return ChallengeResult(number, seed, "valid")
+
+    monkeypatch.setattr(brokers, "open_broker", lambda *_: nullcontext(""))
+    monkeypatch.setattr(grade, "grade", run)
+    return Scene(kit, "kit.py grade --command true --challenge 1", commands.copy)
 
 
 @pytest.fixture

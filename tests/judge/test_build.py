@@ -16,7 +16,7 @@ from tests.support.student_programs import stage_solution
 from tools.board.export import render_standalone_page
 from tools.brokers import discovery
 from tools.commands import build
-from tools.judge import batch, brokers, load, progress, report
+from tools.judge import batch, brokers, jobs, load, progress, report
 from tools.judge.results import BuildResult, ChallengeResult, Violation
 from tools.judge.skeleton import SKELETONS
 from tools.judge.stage_grading import StageJudge
@@ -118,6 +118,7 @@ def test_the_table_of_a_folder_has_the_stage_and_says_what_is_no_program(laptop,
         "reto1_eva.ipynb": ("", "es un cuaderno:"),
         "leo.docx": ("", "es un documento"),
         "reto2.go": ("", "no es un progra"),
+        "datos.json": ("", "el juez no ve a"),
     }
 
 
@@ -132,7 +133,7 @@ def test_warnings_precede_the_result_and_are_in_the_json_and_the_table(
     assert capsys.readouterr().out.endswith(f"Aviso: uno.\nAviso: dos.\n\n{build.ALL_PASSED}\n")
     assert result.as_json() == {"passed": 8, "of": 8, "warnings": ["uno", "dos"]}
     with ResultsCsvWriter(tmp_path / "notas.csv", tmp_path) as table:
-        table.write_result("ana.py", ChallengeResult(0, 1, "valid", stages=result), "")
+        table.write_result("ana.py", ChallengeResult(0, 1, "valid", warnings=result.warnings), "")
     assert rows(tmp_path / "notas.csv")["ana.py"]["warnings"] == "uno | dos"
 
 
@@ -171,7 +172,7 @@ def test_on_an_overloaded_machine_a_timeout_is_no_verdict(laptop, tmp_path, monk
     shown = capsys.readouterr().out
     assert "no se pudo juzgar la etapa 2" in shown and "✘" not in shown
     assert not (laptop.state / "etapas.json").exists()
-    assert batch.run_job(laptop.url, batch.GradingJob(file, 0, ""), 1).verdict == "unknown"
+    assert batch.run_job(laptop.url, jobs.GradingJob(file, 0, ""), 1).verdict == "unknown"
 
 
 @pytest.mark.heavy(reason="it starts a node, and judges a program after each edit")

@@ -13,7 +13,7 @@ from tests.support.handout_project import ACK, ADDRESS, BIND_DEAD_LETTERS, REJEC
 from tests.support.pages import read
 from tests.support.paths import ROOT
 from tools.commands import build, grade
-from tools.judge import batch, submission
+from tools.judge import address, jobs, submission
 from tools.judge.hints import REASONS
 from tools.system.ports import free_port
 
@@ -31,7 +31,7 @@ def consumer(tmp_path):
 
 
 def make_the_edit_that_the_judge_names(consumer):
-    advice = submission.explain_why_cannot_run(consumer)
+    advice = address.explain_hard_coded_address(consumer)
     parameters, statement = re.search(r"son (\S+), después de (.+)\)", advice).groups()
     settings = consumer.with_name("settings.py")
     settings.write_text(f"{statement}\n{read(settings).replace(ADDRESS, parameters)}", "utf-8")
@@ -56,7 +56,7 @@ def test_after_one_edit_build_and_grade_say_what_passed_and_what_was_not_checked
     said = capsys.readouterr().out
     assert "".join(re.findall(r"(?m)^([✔·✘]) \d", said)) == "✔✔✔·✔··✔", said
     assert grade.main(consumer, None, None, 1, False) == 3
-    assert "pasa 5 de 8 etapas; sin comprobar: 4, 6, 7" in capsys.readouterr().out
+    assert "pudo comprobar; sin comprobar: 4, 6, 7" in capsys.readouterr().out
     assert laptop.depth("email_queue") == 1  # the student's own queue of that name
 
 
@@ -95,9 +95,9 @@ def test_the_kits_template_passes_although_it_asks_whether_its_queue_exists(kit,
 
 def test_a_folder_is_graded_by_stages_unless_a_challenge_is_chosen(consumer):
     make_the_edit_that_the_judge_names(consumer)
-    jobs = [job for job in batch.find_jobs(consumer.parent, None) if not job.skip_reason]
-    assert [job.number for job in jobs] == [0] * len(handout_project.CONSUMERS)
-    assert {job.number for job in batch.find_jobs(consumer.parent, [1])} == {1}
+    found = [job for job in jobs.find_jobs(consumer.parent, None) if not job.skip_reason]
+    assert [job.number for job in found] == [0] * len(handout_project.CONSUMERS)
+    assert {job.number for job in jobs.find_jobs(consumer.parent, [1])} == {1}
 
 
 def test_a_program_for_the_judge_keeps_its_stages_wherever_it_writes_its_effects(consumer):
@@ -114,7 +114,7 @@ def test_a_program_for_the_judge_keeps_its_stages_wherever_it_writes_its_effects
 def test_a_default_address_in_a_module_does_not_stop_a_program_that_reads_the_variable(consumer):
     settings = 'import os\nURL = os.environ.get("rabbitmq_url".upper(), "amqp://localhost")\n'
     consumer.with_name("settings.py").write_text(settings)
-    assert submission.explain_why_cannot_run(consumer) == ""
+    assert address.explain_hard_coded_address(consumer) == ""
 
 
 def test_a_new_event_that_nobody_listens_to_is_no_retry(kit, consumer):

@@ -20,9 +20,9 @@ from tests.support.paths import ROOT
 from tests.support.student_programs import NUMBERS, page_of_solutions, solution, starter
 from tests.support.waiting import wait_until
 from tools.commands.grade import print_result
-from tools.judge.batch import parse_challenge_number
 from tools.judge.challenges import CHALLENGES
 from tools.judge.history import JournalEntry, RunHistory, ScenarioEvent
+from tools.judge.jobs import parse_challenge_number
 from tools.judge.program import ProgramUnderTest
 from tools.judge.rules import check_rules
 
@@ -117,6 +117,7 @@ def test_a_program_in_any_language_is_graded_from_its_own_folder(server, tmp_pat
         "--seed",
         "7",
         "--json",
+        "--yes",
         cwd=tmp_path,
     )
     assert result.returncode == 0, result.stdout + result.stderr

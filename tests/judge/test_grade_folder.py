@@ -2,6 +2,7 @@
 
 import os
 import shutil
+import sys
 from collections import Counter
 from contextlib import nullcontext
 
@@ -10,15 +11,16 @@ import pytest
 from terminal import cli
 from terminal.config import ConfigError
 from tests.support.grading import grade_all, rows
+from tests.support.paths import ROOT
 from tests.support.student_programs import NUMBERS, changed, solution, starter
 from tools.brokers import discovery
 from tools.commands import grade
-from tools.judge import batch, brokers, submission, table
+from tools.judge import brokers, jobs, submission, table
 
 pytestmark = pytest.mark.any_broker
 
 URL = 'URL = ENV.get("RABBITMQ_URL", "amqp://guest:guest@127.0.0.1:5672/%2F")'
-IN_IT = solution(1).replace(URL, 'URL = "amqp://ana:luna-7@192.168.1.20:5672/ana"')
+IN_IT = solution(1).replace(URL, 'URL = "amqp://ana:luna-7@aula.invalid:5672/ana"')
 FALLS = changed(starter(4).read_text("utf-8"), (("except (ValueError,", "except (IndexError,"),))
 RELEASED_TABLES = {
     "8c6b579": "archivo;reto;veredicto;regla;frase\nreto1_ana.py;1;VÁLIDO;;\n",
@@ -33,6 +35,10 @@ RELEASED_TABLES = {
     " otra vez;;\n"
     'eva.py;;DESCONOCIDO;;"pasa 7 de 8 etapas; sin comprobar: 5";7;\n'
     'base.py;;SIN CALIFICAR;;"pasa 0 de 8 etapas; en la 1, el programa terminó";0;\n',
+    "with a fixed address": "archivo;reto;veredicto;regla;frase;etapa;warnings\n"
+    "reto1_ana.py;1;VÁLIDO;;;;el programa usa la dirección fija a:5672, y el juez llevó esa\n"
+    'eva.py;;DESCONOCIDO;;"pasa todas las etapas que el juez pudo comprobar;'
+    ' sin comprobar: 4";7;\n',
 }
 OWN_TABLE = RELEASED_TABLES["b942c0e"]
 TEACHERS_TABLES = {
@@ -92,18 +98,19 @@ def test_each_program_of_a_folder_has_its_row_whatever_the_others_do(
         ("4", "VÁLIDO"),
         ("", "SIN CALIFICAR"),
         ("1", "SIN CALIFICAR"),
-        ("1", "SIN CALIFICAR"),
+        ("1", "VÁLIDO"),
         ("4", "DESCONOCIDO"),
     ]
-    falls, kills, _, nameless, same, in_it, no_python = (row["frase"] for row in found.values())
+    falls, kills, _, nameless, same, _, no_python = (row["frase"] for row in found.values())
     assert "terminó con código 1" in falls and "JSONDecodeError" in falls
     assert "falló el broker del juez" in kills
-    assert nameless == batch.NO_CHALLENGE_REASON and same == batch.UNCHANGED_REASON
-    assert "lleva escrita la dirección de un broker" in in_it and "luna" not in in_it
+    assert nameless == jobs.NO_CHALLENGE_REASON and same == jobs.UNCHANGED_REASON
+    warning = found["reto1_url.py"]["warnings"]
+    assert "dirección fija aula.invalid:5672" in warning and "luna" not in warning
     assert "SyntaxError" in no_python
     shown = capsys.readouterr().out
     assert "7 de 7: reto4_no_es_python.py.txt" in shown
-    assert "DESCONOCIDO: 2, NO VÁLIDO: 1, SIN CALIFICAR: 3, VÁLIDO: 1." in shown
+    assert "DESCONOCIDO: 2, NO VÁLIDO: 1, SIN CALIFICAR: 2, VÁLIDO: 2." in shown
 
 
 @pytest.mark.parametrize(
@@ -120,7 +127,7 @@ def test_each_program_of_a_folder_has_its_row_whatever_the_others_do(
     ],
 )
 def test_the_name_tells_the_challenge(path, number):
-    assert batch.parse_challenge_number(path) == number
+    assert jobs.parse_challenge_number(path) == number
 
 
 def test_of_a_whole_kit_only_the_programs_with_a_number_are_graded(tmp_path):
@@ -134,9 +141,10 @@ def test_of_a_whole_kit_only_the_programs_with_a_number_are_graded(tmp_path):
     ):
         (tmp_path / "reto1" / name).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / "reto1" / name).write_text("print()")
-    found = batch.find_jobs(tmp_path, None)
+    shutil.copy(ROOT / "kit.py", tmp_path / "reto1")
+    found = jobs.find_jobs(tmp_path, None)
     assert [(each.file.name, each.number) for each in found] == [("reto2_ana.py", 2)]
-    assert [each.number for each in batch.find_jobs(tmp_path, [1, 4])] == [1, 4]
+    assert [each.number for each in jobs.find_jobs(tmp_path, [1, 4])] == [1, 4]
 
 
 @pytest.mark.windows(reason="Windows has other line ends")
@@ -147,8 +155,8 @@ def test_only_an_unchanged_starter_is_taken_for_one(tmp_path):
         shutil.copy(starter(number), tmp_path / "retos")
     changed_there = tmp_path / "retos" / starter(1).name
     changed_there.write_text(solution(1), encoding="utf-8")
-    found = batch.find_jobs(tmp_path, None)
-    assert [each.skip_reason for each in found] == ["", *[batch.UNCHANGED_REASON] * 6]
+    found = jobs.find_jobs(tmp_path, None)
+    assert [each.skip_reason for each in found] == ["", *[jobs.UNCHANGED_REASON] * 6]
 
 
 def test_listing_a_folder_reads_each_program_a_fixed_number_of_times(tmp_path, monkeypatch):
@@ -158,10 +166,10 @@ def test_listing_a_folder_reads_each_program_a_fixed_number_of_times(tmp_path, m
             (tmp_path / name).touch()
     read, text_of = Counter(), submission.read_source
     monkeypatch.setattr(
-        submission, "read_source", lambda file: read.update([file]) or text_of(file)
+        submission, "read_source", lambda file, *more: read.update([file]) or text_of(file, *more)
     )
-    found = batch.find_jobs(tmp_path, None)
-    assert Counter(job.file.suffix for job in found) == {".py": 40, ".pdf": 40}
+    found = jobs.find_jobs(tmp_path, None)
+    assert Counter(job.file.suffix for job in found) == {".py": 40, ".pdf": 40, ".txt": 40}
     assert max(read.values()) < 6
 
 
@@ -271,7 +279,7 @@ def test_a_table_that_a_spreadsheet_has_open_is_told_before_anything_is_graded(
     [
         ("reto1.py", "notas.csv", "--csv va con una carpeta"),
         ("", "reto1.py", "tiene que acabar en .csv"),
-        ("empty", "notas.csv", "no hay ningún programa .py"),
+        ("empty", "notas.csv", "no hay ningún programa"),
     ],
 )
 @pytest.mark.windows(reason="Windows refuses a path with other errors")
@@ -319,12 +327,15 @@ def test_a_challenge_that_kills_the_broker_needs_rabbitmq_and_says_so(laptop, ca
     assert "instala RabbitMQ en este equipo" in capsys.readouterr().out
 
 
-@pytest.mark.windows(reason="the judge starts programs differently there")
-def test_a_correct_program_with_its_url_in_it_is_told_so_at_once(tmp_path, monkeypatch, capsys):
+@pytest.mark.not_on_windows("a command is one string there")
+def test_a_command_with_its_url_in_it_has_no_guard_and_is_told_so_at_once(
+    tmp_path, monkeypatch, capsys
+):
     monkeypatch.setattr(discovery, "stop_it_on_signals", lambda: None)
     monkeypatch.setattr(brokers, "new_node", lambda *_: pytest.fail("it starts a broker"))
     (tmp_path / "reto1.py").write_text(IN_IT, encoding="utf-8")
-    assert grade.main(tmp_path / "reto1.py", None, None, 1, yes=False) == cli.EXIT_PARTLY
+    monkeypatch.chdir(tmp_path)
+    assert grade.main(None, f'"{sys.executable}" reto1.py', [1], 1, yes=True) == cli.EXIT_PARTLY
     [verdict] = (line for line in capsys.readouterr().out.splitlines() if "Veredicto" in line)
     assert "SIN CALIFICAR: la línea 12 lleva escrita la dirección de un broker, y" in verdict
     assert 'os.environ["RABBITMQ_URL"]' in verdict and "luna" not in verdict

@@ -12,7 +12,8 @@ from dotenv import dotenv_values
 
 from tests.support.paths import ROOT
 from tests.support.student_programs import starter
-from tools.judge import batch, submission
+from tools.judge import jobs, rows, submission
+from tools.judge.hand_in import list_launches
 
 needs_links = pytest.mark.not_on_windows("a symbolic link needs a privilege there")
 
@@ -25,8 +26,12 @@ def create(folder, *names):
 
 def reasons(folder, challenges=None):
     """Return why each hand-in is not run, by its path. The reason is empty if it is run."""
-    jobs = batch.find_jobs(folder, challenges)
-    return {job.file.relative_to(folder).as_posix(): job.skip_reason for job in jobs}
+    found = jobs.find_jobs(folder, challenges)
+    return {
+        job.file.relative_to(folder).as_posix(): job.skip_reason
+        for job in found
+        if rows.is_announced(job)
+    }
 
 
 def grade_with_permissions(folder):
@@ -48,7 +53,7 @@ def test_a_folder_that_cannot_be_read_gets_a_row_and_the_others_keep_theirs(tmp_
     finally:
         (tmp_path / closed).chmod(0o755)
     assert done.returncode == 0, done.stderr
-    assert f"1 de 2: {closed}\n  SIN CALIFICAR: {batch.CLOSED_FOLDER_REASON}" in done.stdout
+    assert f"1 de 2: {closed}\n  SIN CALIFICAR: {jobs.CLOSED_FOLDER_REASON}" in done.stdout
     assert "2 de 2: reto1_saul.py" in done.stdout
 
 
@@ -60,16 +65,16 @@ def test_a_link_to_a_folder_gets_a_row_even_if_it_is_broken(tmp_path):
     (hand_ins / "saul").symlink_to(tmp_path / "borrada")
     (hand_ins / "reto1_leo.py").symlink_to(tmp_path / "fuera/src/reto1.py")
     assert reasons(hand_ins) == {
-        "nora": batch.CLOSED_FOLDER_REASON,
+        "nora": jobs.CLOSED_FOLDER_REASON,
         "reto1_ana.py": "",
         "reto1_leo.py": "",
-        "saul": batch.CLOSED_FOLDER_REASON,
+        "saul": jobs.CLOSED_FOLDER_REASON,
     }
 
 
 @pytest.mark.parametrize("beside", [[], ["nora/kit.py"]], ids=["alone", "in a kit"])
 @pytest.mark.parametrize("name", ["entorno", "."])
-def test_a_virtual_environment_gets_no_row_and_hides_no_program(tmp_path, name, beside):
+def test_a_virtual_environment_gets_no_row_of_its_own_and_hides_no_program(tmp_path, name, beside):
     venv.create(tmp_path / "nora" / name, symlinks=os.name != "nt")
     programs = "nora/reto1.py", "nora/src/reto2.py", "nora/Scripts/retos/nora_reto3.py"
     create(tmp_path, *programs, *beside, f"nora/{name}/bin/activate_this.py")
@@ -85,21 +90,20 @@ def test_a_link_to_a_virtual_environment_gets_no_row(tmp_path):
 
 
 @pytest.mark.parametrize("challenges", [None, [1]])
-def test_a_students_program_in_a_copy_of_the_kit_gets_a_row_and_is_not_run(tmp_path, challenges):
+def test_a_students_program_in_a_copy_of_the_kit_is_run_and_the_kits_are_not(tmp_path, challenges):
     create(tmp_path / "reto-1-nora", "kit.py", "solucion.py", "retos/mio.py", "retos/mio.js")
     create(tmp_path / "reto-1-nora", "setup_queues.py", "common/mio.py", "notas.txt")
-    assert reasons(tmp_path, challenges) == {
-        "reto-1-nora/retos/mio.js": batch.NOT_PYTHON_REASON,
-        "reto-1-nora/retos/mio.py": batch.IN_KIT_REASON,
-        "reto-1-nora/solucion.py": batch.IN_KIT_REASON,
-    }
+    programs = "retos/mio.js", "retos/mio.py", "solucion.py"
+    assert reasons(tmp_path, challenges) == {f"reto-1-nora/{name}": "" for name in programs}
 
 
 @pytest.mark.slow
 def test_an_untouched_copy_of_the_kit_has_only_the_rows_of_the_seven_starters(tmp_path):
     ignored = shutil.ignore_patterns(".*", "__pycache__", "build")
     shutil.copytree(ROOT, tmp_path / "nora", ignore=ignored)
-    assert [*reasons(tmp_path).values()] == [batch.UNCHANGED_REASON] * 7
+    found = jobs.find_jobs(tmp_path, None)
+    assert [job.skip_reason for job in found] == [jobs.UNCHANGED_REASON] * 7
+    assert not list_launches(found[0].file, found[0].hand_in)[0].too_large
 
 
 @pytest.mark.windows(reason="a read-only file has an attribute there, and no mode")

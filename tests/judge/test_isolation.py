@@ -1,177 +1,125 @@
-"""A hand-in gets only its own files and a short environment, and cannot reach another broker."""
+"""A hand-in runs in a whole copy of its folder, with a short environment."""
 
 import os
-import select
 import shutil
-import socket
-import subprocess
 import venv
 
 import pytest
 
-from terminal import config
-from tests.support.grading import judged, rows
+from tests.support.grading import rows, run_in_copy, write
 from tests.support.paths import ROOT
-from tests.support.student_programs import changed, solution
-from tools.judge import _hand_in_files, batch, isolation
+from tools.judge import hand_in
 from tools.judge.results import ungraded_result
-from tools.judge.submission import Origin, build_run_command
 from tools.judge.table import ResultsCsvWriter
 
-VARIABLES = {"RABBITMQ_URL": "amqp://127.0.0.1:1", "SERVICE_URL": "http://127.0.0.1:2"}
-CONNECT = "import socket; socket.socket().connect(('127.0.0.1', PORT))"
-
-
-def write(folder, files):
-    for name, text in files.items():
-        (folder / name).parent.mkdir(parents=True, exist_ok=True)
-        (folder / name).write_text(text, encoding="utf-8")
+TOPOLOGY = (ROOT / "ecomarket" / "__init__.py").read_text("utf-8")
+USES_THE_KIT = "from terminal import cli\nfrom ecomarket import EXCHANGE\nprint(EXCHANGE)"
 
 
 @pytest.fixture
 def run(tmp_path):
-    """Return a function that runs the first of some files alone, and returns what happened."""
+    """Return a function that runs the first of a folder's files, and returns what it printed."""
 
-    def run(files, has_own_folder=False):
-        write(tmp_path / "entregas", files)
-        file = tmp_path / "entregas" / next(iter(files))
-        (work := tmp_path / "work").mkdir()
-        copy = isolation.IsolatedCopy(
-            build_run_command(file), file, has_own_folder, work, VARIABLES
-        )
-        done = subprocess.run(
-            copy.command, cwd=copy.folder, env=copy.environment, capture_output=True, text=True
-        )
-        return copy, done.stdout + done.stderr
+    def run(files, is_loose=False):
+        write(folder := tmp_path / "entregas", files)
+        return run_in_copy(folder / next(iter(files)), tmp_path, None if is_loose else folder)[2]
 
     return run
 
 
-@pytest.fixture
-def teachers_port(monkeypatch):
-    """Listen where the teacher's settings have a broker, and check that nobody has connected."""
-    with socket.create_server(("127.0.0.1", 0)) as listener:
-        port = listener.getsockname()[1]
-        monkeypatch.setenv("RABBITMQ_URL", f"amqp://127.0.0.1:{port}")
-        yield str(port)
-        assert not select.select([listener], [], [], 0)[0]
+def choose(file, root=None):
+    """Return the names of what is copied with the file, and of what does not fit."""
+    launch = hand_in.list_launches(file, root)[0]
+    return [
+        {path.relative_to(launch.root).as_posix() for path in paths}
+        for paths in (launch.paths, launch.too_large)
+    ]
 
 
-@pytest.mark.parametrize(
-    "text",
-    [
-        CONNECT,
-        "import socket; socket.socket().connect_ex(('localhost', PORT))",
-        "import socket; socket.create_connection(('::ffff:127.0.0.1', 'PORT'))",
-        "import asyncio; asyncio.run(asyncio.open_connection('localhost', PORT))",
-        "import subprocess, sys; subprocess.run([sys.executable, '-I', 'hijo.py'])",
-        "import os, dotenv; dotenv.load_dotenv(override=True); os.system('python hijo.py')",
-    ],
-)
-@pytest.mark.windows(reason="a virtual environment has another layout there")
-def test_neither_a_program_nor_its_children_reach_the_teachers_broker(run, teachers_port, text):
-    files = {"ana.py": text, "hijo.py": CONNECT, "sitecustomize.py": "", ".env": "PYTHONPATH=."}
-    copy, said = run(
-        {name: text.replace("PORT", teachers_port) for name, text in files.items()}, True
-    )
-    assert copy.first_refused_address().endswith(f":{teachers_port}"), said
+@pytest.mark.windows(reason="paths and virtual environments differ there")
+def test_a_program_finds_all_of_its_students_folder_whatever_its_source_names(run, tmp_path):
+    (tmp_path / "entregas" / "logs").mkdir(parents=True)
+    program = "import os, queue, ayuda\nfrom shared import ajustes\nprint(sorted(os.listdir('..')))"
+    others = "src/ayuda.py", "src/queue.py", "shared/ajustes.py", ".ajustes", "env/a.txt"
+    said = run({"src/ana.py": program, **dict.fromkeys(others, "")})
+    assert said == "['.ajustes', 'env', 'logs', 'shared', 'src']"
 
 
-@pytest.mark.parametrize("port", [5672, 5671, 15672])
-def test_the_usual_ports_are_closed_whatever_the_settings_say(run, teachers_port, port):
-    """The program only raises the event that precedes a connection."""
-    copy, _ = run({"ana.py": f"import sys; sys.audit('socket.connect', None, ('::1', {port}))"})
-    assert copy.first_refused_address() == f"[::1]:{port}"
+def test_virtual_environments_hidden_folders_and_the_kits_env_file_stay_out(tmp_path, monkeypatch):
+    monkeypatch.setattr(hand_in, "ROOT", tmp_path)
+    venv.create(tmp_path / "entorno", symlinks=os.name != "nt")
+    names = "ana.py", ".env", ".state/a", "node_modules/a.js", "mio/.env", "mio/__pycache__/a.pyc"
+    write(tmp_path, dict.fromkeys(names, ""))
+    assert choose(tmp_path / "ana.py") == [{"ana.py", "mio", "mio/.env"}, set()]
 
 
-@pytest.mark.skipif(not shutil.which("node"), reason="no Node on this machine")
-def test_a_program_for_node_does_not_reach_the_teachers_broker(run, teachers_port):
-    text = f"require('./red'); require('net').connect({teachers_port}, '127.0.0.1')"
-    copy, said = run({"ana.js": text, "red.js": ""})
-    assert copy.first_refused_address() == f"127.0.0.1:{teachers_port}", said
+def test_past_the_limit_of_files_the_nearest_and_smallest_are_copied(tmp_path, monkeypatch):
+    monkeypatch.setattr(hand_in, "MAX_FILES", 4)
+    sizes = {"src/ana.py": 1, "src/datos.json": 90, "a.txt": 5, "b.txt": 6, "c.txt": 7}
+    sizes |= {f"paquete/{number}.py": 1 for number in range(3)}
+    write(tmp_path, {name: "x" * size for name, size in sizes.items()})
+    assert choose(tmp_path / "src/ana.py", tmp_path) == [
+        {"src/ana.py", "src/datos.json", "a.txt", "b.txt"},
+        {"paquete", "c.txt"},
+    ]
 
 
-@pytest.mark.any_broker
-def test_the_row_says_what_a_program_tried_and_which_line_to_change(
-    shared_node, teachers_port, tmp_path
-):
-    url = f'RABBITMQ_URL = "amqp://ana:luna-7@127.0.0.1:{teachers_port}"\n'
-    text = changed(solution(1), (("STATE =", f"{url}URL = RABBITMQ_URL\nSTATE ="),))
-    result = judged(shared_node, text, 1, tmp_path)
-    assert result.verdict == "ungraded" and "luna" not in result.reason
-    assert f"127.0.0.1:{teachers_port} (cambia la línea 13)" in result.reason
-
-
-def test_a_program_for_java_that_ignores_the_judges_address_is_not_run(tmp_path, monkeypatch):
-    monkeypatch.setattr(shutil, "which", lambda name: name)
-    write(tmp_path, {"Ana.java": 'class Ana { String RABBITMQ_URL = "", file = "EFFECTS_FILE"; }'})
-    [job] = batch.find_jobs(tmp_path, None)
-    assert batch.run_job("", job, 1).reason == batch.NO_URL_REASON
-
-
-def test_a_program_gets_its_own_files_and_none_of_a_classmates(run):
-    own = {
-        "ana.py": '"""Como leo.py."""\nimport queue, util.texto  # eva.py\nprint("hecho")',
-        "util/texto.py": "import ajustes\nn = 1\nopen(f'datos/{n}.txt')",
-        "ajustes.py": "open('ajustes.json')",
-        **dict.fromkeys(("ajustes.json", "datos/1.txt", "lib/cliente.jar"), ""),
-    }
-    copy, said = run(own | dict.fromkeys(("leo.py", "eva.py", "queue.py", "sol/a.py", ".env"), ""))
-    files = {path for path in copy.folder.rglob("*") if path.is_file() and path.suffix != ".pyc"}
-    assert said == "hecho\n" and files == {copy.folder / name for name in own}
+@pytest.mark.parametrize("limit, value", [("MAX_FILES", 10), ("MAX_BYTES", 100)])
+def test_documents_take_the_place_of_nothing_that_is_larger(tmp_path, monkeypatch, limit, value):
+    monkeypatch.setattr(hand_in, limit, value)
+    own = {"ana.py": "", "datos.json": "x" * 40, "lib/cliente.jar": "x" * 40}
+    documents = [f"{folder}{n}.pdf" for n in range(20) for folder in ("", "lib/", f"alumno{n}/")]
+    write(tmp_path, own | dict.fromkeys(documents, "x" * 5))
+    copied, too_large = choose(tmp_path / "ana.py")
+    assert copied >= set(own) and set() < too_large < set(documents)
 
 
 def test_a_program_sees_neither_the_teachers_variables_nor_the_kit_itself(run, monkeypatch):
     monkeypatch.setenv("TOKEN", "luna-7")
     text = "import os\nfrom terminal import config\nprint(config.ROOT.name, config.dotenv())\n"
-    _, said = run({"ana.py": text + "print(os.getenv('TOKEN'))"})
-    assert said == "kit {}\nNone\n"
+    assert run({"ana.py": text + "print(os.getenv('TOKEN'))"}).split() == ["kit", "{}", "None"]
 
 
+@pytest.mark.parametrize("program", ["ana.py", "scripts/ana.py"])
 @pytest.mark.parametrize("beside", [[], ["ecomarket/desktop.ini", "ecomarket/__init__.py.orig"]])
-def test_a_topology_that_is_handed_in_alone_runs_with_the_rest_of_the_kit(run, beside):
-    topology = (ROOT / "ecomarket" / "__init__.py").read_text("utf-8") + 'CONSUMERS["sms"] = "q"'
+def test_a_topology_that_is_handed_in_alone_runs_with_the_rest_of_the_kit(run, program, beside):
     text = "from ecomarket.consumer import Consumer\nfrom ecomarket import CONSUMERS\n"
-    files = {"ana.py": text + "print(CONSUMERS['sms'])", "ecomarket/__init__.py": topology}
-    _, said = run(files | dict.fromkeys(beside, ""))
-    assert said == "q\n"
+    files = {program: text + "print(CONSUMERS['sms'])"}
+    files["ecomarket/__init__.py"] = TOPOLOGY + 'CONSUMERS["sms"] = "q"'
+    assert run(files | dict.fromkeys(beside, "")) == "q"
 
 
-def test_the_kits_env_file_is_not_copied_for_a_program_beside_it(tmp_path, monkeypatch):
-    monkeypatch.setattr(_hand_in_files, "ROOT", tmp_path)
-    write(
-        tmp_path,
-        {"ana.py": "import dotenv; open('.env'); open('.state/a')", ".env": "", ".state/a": ""},
-    )
-    assert _hand_in_files.find_own_files(tmp_path / "ana.py", True) == [tmp_path / "ana.py"]
+@pytest.mark.parametrize(
+    "other",
+    [
+        *("ecomarket.py", "terminal.py", "email.py", "json/__init__.py", "sitecustomize.py"),
+        *("terminal/captura.png", "ecomarket/informe.py", "common/notas.txt"),
+    ],
+)
+def test_a_classmates_namesake_hides_neither_python_nor_the_kit(run, other):
+    assert run({"ana.py": USES_THE_KIT, other: "exit('es de otro')"}, True) == "user_events"
 
 
-def test_the_broker_of_the_env_file_is_closed_although_a_variable_hides_it(run, monkeypatch):
-    monkeypatch.setenv("RABBITMQ_URL", "amqp://127.0.0.1:7001")
-    monkeypatch.setattr(config, "dotenv", lambda: {"RABBITMQ_URL": "amqp://127.0.0.1:7002"})
-    copy, _ = run({"ana.py": "import sys; sys.audit('socket.connect', None, ('127.0.0.1', 7002))"})
-    assert copy.first_refused_address() == "127.0.0.1:7002"
+@pytest.mark.parametrize("name", ["ecomarket.py", "queue.py"])
+def test_a_program_does_not_hide_the_module_whose_name_it_has(run, name):
+    assert run({name: f"import queue\nqueue.Queue()\n{USES_THE_KIT}"}, True) == "user_events"
 
 
-def test_only_programs_get_a_row_and_a_student_gets_their_whole_folder(tmp_path):
-    for name in "common", "terminal", "ecomarket":
-        shutil.copytree(ROOT / name, tmp_path / "luz" / name)
-    write(tmp_path, {"luz/sms.py": "import terminal, textos", "luz/textos.py": ""})
-    write(tmp_path, {"b/reto2.py": "import reto1, ayuda", "b/reto1.py": "", "b/ayuda.py": ""})
-    assert {job.file.name: job.origin for job in batch.find_jobs(tmp_path, None)} == {
-        "sms.py": Origin.OWN_FOLDER,
-        "reto1.py": Origin.OWN_FOLDER,
-        "reto2.py": Origin.OWN_FOLDER,
-    }
+@pytest.mark.parametrize(
+    "module",
+    ["common", "admin", "admin/__init__", "common/settings", "ecomarket/events", "users_service"],
+)
+def test_any_other_module_of_the_students_wins_over_the_kits(run, module):
+    name = module.removesuffix("/__init__").replace("/", ".")
+    assert run({"ana.py": f"import {name}", f"{module}.py": "print('propio')"}, True) == "propio"
 
 
-def test_work_in_the_folders_of_a_virtual_environment_gets_a_row(tmp_path):
-    venv.create(tmp_path / "eva", symlinks=os.name != "nt")
-    names = "bin/consumer.js", "lib/main.go", "Scripts/mio.ipynb", "share/reto1.pdf"
-    write(tmp_path / "eva", dict.fromkeys(names, ""))
-    assert {job.file for job in batch.find_jobs(tmp_path, None)} == {
-        tmp_path / "eva" / name for name in names
-    }
+@pytest.mark.skipif(not shutil.which("node"), reason="no Node on this machine")
+@pytest.mark.parametrize("place", ["entregas/ana/src", "entregas/ana", "entregas"])
+def test_node_finds_the_packages_above_its_program(tmp_path, place):
+    program = "entregas/ana/src/ana.js"
+    write(tmp_path, {program: "require('p')", f"{place}/node_modules/p.js": "console.log(7)"})
+    assert run_in_copy(tmp_path / program, tmp_path, tmp_path / "entregas/ana")[2] == "7"
 
 
 def test_an_interrupted_grading_leaves_the_finished_table_and_its_own_rows_beside_it(tmp_path):

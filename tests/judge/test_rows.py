@@ -1,112 +1,310 @@
-"""Which files of a class's folder go with a hand-in, and which belong to somebody else."""
+"""Which files of a class's folder are run, which are marked, and which rows the table has."""
+
+import os
+import shutil
+import venv
 
 import pytest
 
-from tools.judge import batch
-from tools.judge._hand_in_files import find_own_files
-from tools.judge.results import ungraded_result
-from tools.judge.submission import Origin
+from tests.support import handout_project
+from tests.support.grading import rows, write
+from tests.support.pages import read
+from tests.support.paths import ROOT
+from tests.support.student_programs import solution
+from tools.commands import grade
+from tools.judge import batch, hand_in, jobs
+from tools.judge.program import find_last_words
+from tools.judge.results import ALL_CHECKED_PASSED
+
+pytestmark = pytest.mark.any_broker
+
+BIND = 'channel.queue_bind("avisos", "user_events")'
+CONNECTION = f"""\
+import json, os, pika
+
+def open_channel():
+    channel = pika.BlockingConnection(pika.URLParameters(os.environ["RABBITMQ_URL"])).channel()
+    channel.queue_declare("avisos_dlq", durable=True)
+    to_dlq = {{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "avisos_dlq"}}
+    channel.queue_declare("avisos", durable=True, arguments=to_dlq)
+    {BIND}
+    return channel
+
+def listen(queue, work):
+    def on_message(channel, method, properties, body):
+        try:
+            work(json.loads(body))
+        except Exception:
+            return channel.basic_nack(method.delivery_tag, requeue=False)
+        channel.basic_ack(method.delivery_tag)
+
+    channel = open_channel()
+    channel.basic_consume(queue, on_message)
+    channel.start_consuming()
+"""
+PROJECT = {
+    "ana/conexion.py": CONNECTION,
+    "ana/avisos.py": 'from conexion import *\nlisten("avisos", print)',
+    "ana/fallidos.py": 'from conexion import *\nlisten("avisos_dlq", print)',
+    "ana/alta.py": 'from conexion import *\nopen_channel().basic_publish("user_events", "", "{}")',
+    "ana/colas.py": "from conexion import *\nopen_channel()",
+    "ana/informe.pdf": "%PDF",
+    **{f"ana/notas/semana{number}.md": "# Notas" for number in range(9)},
+}
 
 
-def write(folder, files):
-    for name, text in files.items():
-        (folder / name).parent.mkdir(parents=True, exist_ok=True)
-        (folder / name).write_text(text, encoding="utf-8")
+def found(folder, files, challenges=None):
+    """Return the folder's jobs, by the path of their file."""
+    write(folder, files)
+    every = jobs.find_jobs(folder, challenges)
+    return {job.file.relative_to(folder).as_posix(): job for job in every}
 
 
-def copied(file):
-    return {path.relative_to(file.parent).as_posix() for path in find_own_files(file)[1:]}
+def verdicts(table):
+    return {name: row["veredicto"] for name, row in table.items()}
 
 
-def rows(folder):
-    return {job.file.name: job for job in batch.find_jobs(folder, None)}
+def edited(name, old="", new=""):
+    return read(ROOT / name).replace(old, new) + "\n# Cambiado en el taller.\n"
+
+
+# ---------------------------------------------------------------- without running anything
 
 
 @pytest.mark.parametrize(
-    "others, origin",
+    "path, folder",
     [
-        (["reto1.json", "reto2.py"], Origin.OWN_FOLDER),
-        (["prueba.py", "ver.py"], Origin.OWN_FOLDER),
-        (["reto1_luis.py"], Origin.SHARED_FOLDER),
-        (["luis/reto1_luis.py"], Origin.SHARED_FOLDER),
+        ("reto1_ana.py", None),
+        ("Reto 1/ana.py", None),
+        ("ana/src/reto1.py", "ana"),
+        ("ana/reto1/mio.py", "ana"),
+        ("reto1/ana/ecomarket/consumer.py", "reto1/ana"),
+        ("reto1-ana/src/mio.py", "reto1-ana"),
+        ("_ana/reto1.py", "_ana"),
     ],
 )
-def test_a_subfolder_is_flat_only_with_two_programs_for_a_challenge(tmp_path, others, origin):
-    write(tmp_path / "caro", dict.fromkeys(["reto1.py", *others], "print()"))
-    assert rows(tmp_path)["reto1.py"].origin is origin
+@pytest.mark.parametrize("beside", ["reto1_luis.py", "reto1.json"])
+def test_a_hand_in_is_the_first_folder_that_is_not_only_called_like_a_challenge(
+    tmp_path, path, folder, beside
+):
+    job = found(tmp_path, {path: "", f"{os.path.dirname(path) or '.'}/{beside}": ""})[path]
+    assert (job.number, job.skip_reason, job.hand_in) == (1, "", folder and tmp_path / folder)
 
 
-@pytest.mark.parametrize("theirs", ["print()", "from ecomarket import events", "x = ("])
+@pytest.mark.parametrize("folder", ["", "ana/"])
 @pytest.mark.parametrize(
-    "program",
-    ["from ecomarket import events", "import ecomarket.events", "import ecomarket as e; e.events"],
-)
-def test_a_classmates_namesake_of_a_kit_package_stays_out_and_has_a_row(tmp_path, program, theirs):
-    write(tmp_path, {"reto1.py": program, "ecomarket.py": theirs})
-    assert copied(tmp_path / "reto1.py") == set()
-    assert "ecomarket.py" in rows(tmp_path)
-
-
-@pytest.mark.parametrize(
-    "program", ["from common import abrir", "import common; common.abrir()", "from common import *"]
-)
-def test_a_students_own_common_is_copied_and_has_no_row(tmp_path, program):
-    write(tmp_path, {"reto1.py": program, "common.py": "def abrir(): pass"})
-    assert copied(tmp_path / "reto1.py") == {"common.py"}
-    assert [*rows(tmp_path)] == ["reto1.py"]
-
-
-def test_a_module_on_sys_path_brings_its_imports_and_its_folder(tmp_path):
-    own = {"src/db.py": "import ajustes", "src/tablas.sql": "", "ajustes.py": "A = 1"}
-    write(tmp_path, {"reto1.py": "import sys; sys.path.insert(0, 'src'); import db", **own})
-    assert copied(tmp_path / "reto1.py") == set(own)
-
-
-@pytest.mark.parametrize("start", ["", "import subprocess"])
-def test_a_mention_copies_no_other_hand_in(tmp_path, start):
-    program = f"{start}\nprint('ver reto1_ana.py', 'beto', 'beto/reto1.py', 'datos')"
-    others = ["reto1_ana.py", "beto/reto1.py", "beto/notas.txt", "datos/a.json"]
-    write(tmp_path, {"reto1_gus.py": program, **dict.fromkeys(others, "1")})
-    assert copied(tmp_path / "reto1_gus.py") == {"datos/a.json"}
-
-
-@pytest.mark.parametrize(
-    "code, reads",
+    "files",
     [
-        ('// System.getenv("RABBITMQ_URL");', False),
-        ('/* a\n System.getenv("RABBITMQ_URL"); */', False),
-        ('print("RABBITMQ_URL"); System.getenv("EFFECTS_FILE");', False),
-        ('print("Luis"); // como Luis', False),
-        ('a = "amqp://x"; b = System.getenv("RABBITMQ_URL");', True),
-        ('System.getenv().getOrDefault("RABBITMQ_URL", "");', True),
-        ('name = "RABBITMQ_URL"; System.getenv(name);', True),
+        {"reto1.py": "from common import abrir", "common.py": "def abrir(): pass"},
+        {"reto1.py": "import common; common.abrir()", "common.py": "def abrir(): pass"},
+        {"reto1.py": "from admin import *", "admin/__init__.py": "def abrir(): pass"},
+        {"reto1.py": "from admin.a import b", "admin/a.py": "import c", "c.py": ""},
+        {"reto1.py": "import sys; sys.path.append('src'); import db", "src/db.py": ""},
+        {"reto1.js": "require('./lib'); require('./a.json')", "lib/index.js": "", "a.json": ""},
+        {"reto1.java": "Ayuda.abrir();", "Ayuda.java": "class Ayuda {}"},
     ],
 )
-def test_a_java_program_runs_only_if_its_code_reads_the_url(tmp_path, code, reads):
-    write(tmp_path, {"Ana.java": code, "Luis.java": 'System.getenv("RABBITMQ_URL");'})
-    assert batch._reads_url_variable(tmp_path / "Ana.java") is reads
+def test_a_module_that_a_program_imports_has_no_row(tmp_path, folder, files):
+    files = {folder + name: text for name, text in files.items()}
+    assert [*found(tmp_path, files)] == [*files][:1]
 
 
-def test_the_row_of_a_failure_names_a_module_that_a_standard_one_hides(tmp_path, monkeypatch):
-    write(tmp_path / "fran", {"reto1.py": "from secrets import CLAVE", "secrets.py": "CLAVE = 1"})
-    monkeypatch.setattr(batch, "_grade_or_skip", lambda *_: ungraded_result(1, 0, "falló"))
-    result = batch.run_job("", rows(tmp_path)["reto1.py"], 0)
-    assert "secrets.py se llama como un módulo de Python: cámbiale el nombre" in result.reason
+@pytest.mark.parametrize(
+    "files",
+    [
+        {"reto1.py": "from ecomarket import events", "ecomarket.py": "x = ("},
+        {"reto1.py": "import ecomarket.events", "ecomarket.py": "from ecomarket import events"},
+        {"reto1.py": "import queue", "queue.py": ""},
+        {"reto1.py": "print('ver beto.py')", "beto.py": ""},
+        {"reto2.py": "import reto1", "reto1.py": ""},
+        {"a.py": "import b", "b.py": "import a"},
+        {"Ana.java": 'print("Luis"); // como Luis', "Luis.java": ""},
+    ],
+)
+def test_a_classmates_file_is_not_taken_for_a_module(tmp_path, files):
+    assert set(found(tmp_path, files)) == set(files)
 
 
-@pytest.mark.parametrize("module", ["admin.py", "admin/__init__.py"])
-def test_a_students_own_admin_is_copied_and_has_no_row(tmp_path, module):
-    write(tmp_path, {"reto1.py": "from admin import abrir", module: "def abrir(): pass"})
-    assert copied(tmp_path / "reto1.py") == {module}
-    assert [*rows(tmp_path)] == ["reto1.py"]
+def test_the_packages_of_any_version_of_the_kit_have_no_rows(tmp_path):
+    for name in "common", "terminal", "ecomarket":
+        shutil.copytree(ROOT / name, tmp_path / "luz" / name)
+    files = dict.fromkeys(("luz/common/_batch.py", "luz/ecomarket/web/_bad_json.py"), "consume()")
+    files |= {"luz/reto1.py": "import terminal, textos", "luz/textos.py": ""}
+    assert [*found(tmp_path, files)] == ["luz/reto1.py"]
+    assert [*found(tmp_path / "luz", {})] == ["reto1.py"]
 
 
-def test_the_packages_of_an_earlier_kit_have_no_rows(tmp_path):
-    packages = (
-        "common/__init__.py common/_batch.py terminal/__init__.py terminal/cli.py"
-        " terminal/config.py ecomarket/__init__.py ecomarket/ledger.py ecomarket/_wal.py"
-        " ecomarket/web/_bad_json.py queue_admin/status.py kit_compat/finder.py"
+def test_work_in_the_folders_of_a_virtual_environment_is_found(tmp_path):
+    venv.create(tmp_path / "eva", symlinks=os.name != "nt")
+    names = {f"eva/{name}" for name in ("bin/a.js", "lib/a.go", "Scripts/a.ipynb", "share/a.pdf")}
+    assert set(found(tmp_path, dict.fromkeys(names, ""))) >= names
+
+
+@pytest.mark.parametrize(
+    "output, cause",
+    [
+        ("Traceback:\n  File 'a.py'\n    import b\nImportError: b\n", "ImportError: b"),
+        ("  throw e;\n  ^\n\nError: b\n    at a.js {\n  code: 1\n}\n\nNode.js v20.1.0", "Error: b"),
+        ("Error: no b\nRequire stack:\n- /a.js\n    at a.js\n\nNode.js v22.0.0", "Error: no b"),
+        (
+            "java.io.IOException: b\n\tat Ana.main(Ana.java:3)\n\t... 2 more",
+            "java.io.IOException: b",
+        ),
+        ("  adiós\n", "adiós"),
+        ("\n", ""),
+    ],
+)
+def test_the_last_words_of_a_program_are_no_part_of_its_stack_trace(output, cause):
+    assert find_last_words(output.splitlines()) == cause
+
+
+# ---------------------------------------------------------------- the table
+
+
+def test_a_project_has_a_row_for_its_consumer_and_one_for_all_else(table_of):
+    table = table_of(PROJECT)
+    assert verdicts(table) == {"ana/avisos.py": "DESCONOCIDO", "ana": "SIN CALIFICAR"}
+    assert table["ana/avisos.py"]["frase"] == f"{ALL_CHECKED_PASSED}; sin comprobar: 4, 6, 7"
+    assert set(table["ana"]["frase"].split(" | ")) == {
+        f"informe.pdf, notas/: {jobs.OTHER_REASON}",
+        f"alta.py: {batch.PUBLISHER_REASON}",
+        f"fallidos.py: {batch.READER_REASON}",
+        "colas.py: el programa terminó por su cuenta, con el código 0",
+    }
+
+
+@pytest.mark.parametrize(
+    "old, new",
+    [
+        (BIND, "pass"),
+        (BIND, BIND.replace("user_events", "amq.fanout")),
+        ('"avisos", durable=True', '"avisos", exclusive=True'),
+    ],
+    ids=["no exchange", "another exchange", "not durable"],
+)
+def test_a_mistake_in_a_shared_module_marks_only_the_consumer(table_of, old, new):
+    table = table_of(PROJECT | {"ana/conexion.py": CONNECTION.replace(old, new)})
+    assert verdicts(table) == {"ana/avisos.py": "NO VÁLIDO", "ana": "SIN CALIFICAR"}
+
+
+def test_a_consumer_that_binds_a_missing_exchange_is_marked_and_a_reader_is_not(table_of):
+    consumer = CONNECTION.replace('"user_events"', '"registros"') + 'listen("avisos", print)'
+    reader = f"{CONNECTION.partition('    channel.queue_declare')[0]}    return channel\n"
+    reader += 'open_channel().basic_consume("dead_letter_queue", print)'
+    assert verdicts(table_of({"ana/a.py": consumer, "leo/a.py": reader})) == {
+        "ana/a.py": "NO VÁLIDO",
+        "leo/a.py": "SIN CALIFICAR",
+    }
+
+
+def test_nobody_vanishes(table_of, tmp_path):
+    (tmp_path / "entregas" / "eva").mkdir(parents=True)
+    files = "ana/informe.pdf", "leo/requirements.txt", "sol/a.zip", "sol/b.txt", "luz.txt", "noa.md"
+    table = table_of(dict.fromkeys(files, "") | {"gus/main.go": "ch.Consume(q)", "gus/a.txt": ""})
+    assert [*table] == [".", "ana/informe.pdf", "eva", "gus/main.go", "gus/a.txt", "leo", "sol"]
+    assert table["."]["frase"] == f"luz.txt, noa.md: {jobs.OTHER_REASON}"
+    assert "a.zip: es un archivo comprimido" in table["sol"]["frase"]
+    assert table["gus/main.go"]["frase"] == jobs.OTHER_LANGUAGE_REASON
+
+
+def test_with_a_challenge_for_all_the_rest_of_a_folder_still_shares_one_row(table_of):
+    files = {"ana/main.py": f"import ayuda\n{solution(4)}", "ana/ayuda.py": "# basic_consume(q)"}
+    table = table_of(files | {f"ana/util{number}.py": "" for number in range(2)}, [4])
+    assert verdicts(table) == {"ana/main.py": "VÁLIDO", "ana": "SIN CALIFICAR"}
+    assert "ayuda" not in table["ana"]["frase"]
+
+
+def test_ctrl_c_leaves_the_shared_rows_in_the_partial_table(table_of, tmp_path, monkeypatch):
+    def interrupt(*_):
+        raise KeyboardInterrupt
+
+    monkeypatch.setattr(batch, "_try_each_launch", interrupt)
+    with pytest.raises(KeyboardInterrupt):
+        table_of(dict.fromkeys(("ana/a.md", "ana/b.md", "leo/a_reto1.py", "leo/z.md"), ""))
+    assert [*rows(tmp_path / "notas.parcial.csv")] == ["ana", os.path.join("leo", "z.md")]
+
+
+@pytest.mark.parametrize("exchange_type", ["fanout", "topic"])
+def test_the_workshops_hand_in_is_judged_without_a_flag(table_of, exchange_type):
+    topology = edited("ecomarket/__init__.py", '= "fanout"', f'= "{exchange_type}"')
+    topology += 'CONSUMERS["coupon"] = QueueName("coupon_queue", key="usuario.*")\n'
+    files = {"ines/ecomarket/__init__.py": topology, "ines/terminal/captura.png": ""}
+    files["ines/coupon_consumer.py"] = edited("docs/coupon_consumer.py")
+    files |= {f"ines/{name}": edited(name) for name in ("users_service.py", "setup_queues.py")}
+    table = table_of(files)
+    assert verdicts(table) == {"ines/coupon_consumer.py": "DESCONOCIDO", "ines": "SIN CALIFICAR"}
+    row = table["ines/coupon_consumer.py"]
+    assert (row["etapa"], "sin comprobar" in row["warnings"]) == ("5", exchange_type == "topic")
+
+
+def test_with_course_the_kits_service_publisher_and_reader_get_no_mark(table_of):
+    names = "users_service.py", "events_publisher_levels.py", "dead_letter_consumer.py"
+    files = {f"ines/{name}": edited(name, "8000)", "0)") for name in names}
+    assert verdicts(table_of(files, course=True)) == {"ines": "SIN CALIFICAR"}
+
+
+@pytest.mark.parametrize(
+    "name, by_stages",
+    [("docs/coupon_consumer.py", True), ("loyalty_consumer_simple.py", False)],
+)
+def test_one_consumer_of_the_workshop_goes_by_stages_unless_it_suits_the_challenges(
+    name, by_stages
+):
+    assert grade._seems_course_consumer(ROOT / name) is by_stages
+
+
+@pytest.mark.parametrize(
+    "files",
+    [
+        {"ana/app/reto4.py": "from .ajustes import A\n", "ana/app/ajustes.py": "A = 1"},
+        {"ana/v2/src/reto4.py": "open('datos/a.txt')\n", "ana/v2/datos/a.txt": ""},
+        {"ana/reto4.py": "from ecomarket import A\n", "ana/ecomarket.py": "A = 1"},
+        {"reto4.py": "from common import PermanentError\n", "common.py": "A = 1"},
+    ],
+    ids=["as a module", "from above", "its own ecomarket.py", "a classmate's common.py"],
+)
+def test_a_program_that_runs_by_hand_runs_under_the_judge(table_of, files):
+    program = next(iter(files))
+    table = table_of(files | {program: files[program] + solution(4)})
+    assert table[program]["veredicto"] == "VÁLIDO", table
+
+
+def test_a_consumer_that_opens_a_file_from_above_for_each_event_is_not_failed_for_it(table_of):
+    program = CONNECTION + 'listen("avisos", lambda event: open("plantilla.txt"))'
+    table = table_of({"ana/src/avisos.py": program, "ana/plantilla.txt": ""})
+    assert table["ana/src/avisos.py"]["etapa"] == "5"
+
+
+def test_a_students_broken_package_is_not_replaced_by_the_kits(table_of):
+    files = {"ana/reto4.py": f"import common\n{solution(4)}", "ana/common/__init__.py": "1 / 0"}
+    assert "ZeroDivisionError" in table_of(files)["ana/reto4.py"]["frase"]
+
+
+def test_a_program_that_fails_is_told_what_did_not_fit_into_its_copy(table_of, monkeypatch):
+    monkeypatch.setattr(hand_in, "MAX_BYTES", 3000)
+    files = {"reto1.py": "open('datos.json')", "datos.json": "x" * 4000, "reto4.py": solution(4)}
+    table = table_of(files | {f"{number}.pdf": "x" * 2500 for number in range(9)})
+    assert "en la copia faltaba datos.json, 1.pdf" in table["reto1.py"]["frase"]
+    assert (table["reto4.py"]["veredicto"], table["reto4.py"]["frase"]) == ("VÁLIDO", "")
+
+
+@pytest.mark.skipif(not shutil.which("node"), reason="no Node on this machine")
+def test_the_row_of_a_program_that_ends_has_the_line_that_says_why(table_of):
+    table = table_of(
+        {
+            "ana/correo.py": f"import plantillas\n{handout_project.CONSUMER}",
+            "eva/reto1.js": "require('./plantillas')",
+            "leo/mio.js": "process.env.EFFECTS_FILE; require('fs').readFileSync('plantillas')",
+        }
     )
-    write(tmp_path, dict.fromkeys(packages.split(), "A = 1"))
-    write(tmp_path, {"reto1.py": "from terminal import cli"})
-    assert [*rows(tmp_path)] == ["reto1.py"]
+    assert [row["frase"].partition("«")[2] for row in table.values()] == [
+        "ModuleNotFoundError: No module named 'plantillas'»)",
+        "Error: Cannot find module './plantillas'»)",
+        "Error: ENOENT: no such file or directory, open 'plantillas'»)",
+    ]
+
+
+def test_a_consumer_that_another_file_imports_keeps_its_row(table_of):
+    consumer = CONNECTION.replace(BIND, "pass") + 'listen("avisos", print)'
+    table = table_of({"ana/avisos.py": consumer, "ana/main.py": "import avisos"})
+    assert verdicts(table) == {"ana/avisos.py": "NO VÁLIDO", "ana/main.py": "NO VÁLIDO"}

@@ -14,9 +14,10 @@ from tests.support.grading import judged
 from tests.support.running import Running
 from tests.support.student_programs import NUMBERS, changed, solution, stage_solution, starter
 from tools.commands import grade as grade_command
-from tools.judge import batch, brokers, submission
+from tools.judge import batch, brokers, jobs, submission
 from tools.judge._no_proxy import no_proxy_variables
 from tools.judge.grading import grade
+from tools.judge.rows import summarize_result
 from tools.system.ports import free_port
 
 pytestmark = pytest.mark.any_broker
@@ -77,7 +78,7 @@ def test_another_students_file_with_a_name_of_python_changes_no_verdict(
 ):
     for file in name, "queue.py":
         (tmp_path / file).write_text(text, encoding="utf-8")
-    [job] = [job for job in batch.find_jobs(tmp_path, None) if job.file.name == name]
+    [job] = [job for job in jobs.find_jobs(tmp_path, None) if job.file.name == name]
     result = batch.run_job(shared_node, job, seed=1)
     assert result.verdict == "valid" and "queue.py" not in result.reason, repr(result)
 
@@ -97,8 +98,9 @@ def test_one_program_is_valid_beside_a_name_of_python_or_with_it(
 def test_a_name_of_python_means_its_module_even_if_the_student_has_another(shared_node, tmp_path):
     (tmp_path / "statistics.py").write_text("POINTS = 100\n")
     (tmp_path / "reto4.py").write_text(f"from statistics import POINTS\n{solution(4)}", "utf-8")
-    result = batch.run_job(shared_node, batch.GradingJob(tmp_path / "reto4.py", 4, ""), seed=1)
-    assert result.verdict == "unknown" and "ImportError" in batch.summarize_result(result)
+    result = batch.run_job(shared_node, jobs.GradingJob(tmp_path / "reto4.py", 4, ""), seed=1)
+    assert result.verdict == "unknown" and "ImportError" in summarize_result(result)
+    assert "statistics.py se llama como un módulo de Python o del kit" in result.reason
 
 
 @pytest.mark.parametrize(
@@ -121,7 +123,7 @@ def test_a_file_with_a_name_of_python_excuses_no_broken_program(
     (tmp_path / beside).parent.mkdir(exist_ok=True)
     (tmp_path / beside).write_text(text)
     (tmp_path / "eva.py").write_text("import json\nEFFECTS_FILE\n")
-    result = batch.run_job(shared_node, batch.GradingJob(tmp_path / "eva.py", 0, ""), seed=1)
+    result = batch.run_job(shared_node, jobs.GradingJob(tmp_path / "eva.py", 0, ""), seed=1)
     assert result.verdict == "invalid" and "terminó" in result.reason, result
     assert not list(tmp_path.rglob("*.pyc"))
 
@@ -149,7 +151,7 @@ def test_listing_a_folder_keeps_no_program_in_memory(tmp_path):
         (tmp_path / f"ana{number}" / "mio.js").write_text("// EFFECTS_FILE" + " " * 500_000)
     tracemalloc.start()
     try:
-        assert len(batch.find_jobs(tmp_path, None)) == 40
+        assert len(jobs.find_jobs(tmp_path, None)) == 40
         assert tracemalloc.get_traced_memory()[1] < 5_000_000
     finally:
         tracemalloc.stop()
@@ -157,7 +159,7 @@ def test_listing_a_folder_keeps_no_program_in_memory(tmp_path):
 
 def test_a_program_that_is_too_large_to_read_is_one_sentence(tmp_path):
     (tmp_path / "reto1.py").write_text("#" * 1_000_001)
-    assert batch.find_jobs(tmp_path, None)[0].skip_reason.startswith("pasa de 1 MB")
+    assert jobs.find_jobs(tmp_path, None)[0].skip_reason.startswith("pasa de 1 MB")
 
 
 @pytest.mark.slow

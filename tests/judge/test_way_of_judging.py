@@ -8,7 +8,7 @@ import pytest
 from terminal import console
 from tests.support.student_programs import starter
 from tools.commands import arguments, build, grade
-from tools.judge import batch, brokers
+from tools.judge import batch, brokers, jobs
 from tools.judge.display import JUDGED_AS_COURSE_NOTICE
 from tools.judge.results import ChallengeResult, Violation
 
@@ -97,7 +97,7 @@ def test_otherwise_every_challenge_is_graded_and_the_end_shows_the_one_that_fail
         return ChallengeResult(number, seed, verdict, broken=broken, ignores_queue=ignores_queue)
 
     monkeypatch.setattr(brokers, "open_broker", lambda *_: nullcontext(""))
-    monkeypatch.setattr(grade, "grade", graded)
+    monkeypatch.setattr(batch, "grade", graded)
     code, said = run("grade", text, *flags)
     assert code == 1 and grade.BY_CHALLENGES in said
     assert said.splitlines()[-4:] == [
@@ -109,13 +109,22 @@ def test_otherwise_every_challenge_is_graded_and_the_end_shows_the_one_that_fail
 
 
 def test_in_a_folder_the_flags_replace_only_the_guess(tmp_path):
-    texts = COUNTS, NAMES_A_FIELD, "EFFECTS_FILE", starter(1).read_text("utf-8"), ""
-    for name, text in zip(("a.py", "b.py", "c.py", "reto1.py", "z.pdf"), texts):
+    for_challenge = f"{COUNTS}STATE_DIR"
+    texts = (
+        COUNTS,
+        NAMES_A_FIELD,
+        "EFFECTS_FILE",
+        for_challenge,
+        "",
+        starter(1).read_text("utf-8"),
+        "",
+    )
+    for name, text in zip(("a.py", "b.py", "c.py", "d.py", "e.py", "reto1.py", "z.pdf"), texts):
         (tmp_path / name).write_text(text, encoding="utf-8")
     assert {
-        course: [job.file.name for job in batch.find_jobs(tmp_path, None, course) if job.course]
+        course: [job.file.name for job in jobs.find_jobs(tmp_path, None, course) if job.course]
         for course in (None, True, False)
-    } == {None: ["b.py"], True: ["a.py", "b.py"], False: []}
+    } == {None: ["a.py", "b.py"], True: ["a.py", "b.py", "d.py", "e.py"], False: []}
 
 
 @pytest.mark.parametrize("other", ["--challenge=1", "--command=python", "--no-course"])
@@ -127,7 +136,7 @@ def test_course_with_a_flag_that_contradicts_it_is_one_sentence(run, capsys, oth
 
 def test_with_json_a_challenge_that_is_not_run_has_its_line_too(run, monkeypatch):
     result = ChallengeResult(1, 0, "invalid", ignores_queue=True)
-    monkeypatch.setattr(grade, "grade", lambda *_, **__: result)
+    monkeypatch.setattr(batch, "grade", lambda *_, **__: result)
     monkeypatch.setattr(grade.brokers, "open_broker", lambda *_: nullcontext(""))
     code, said = run("grade", COUNTS, "--json")
     verdicts = [(line["challenge"], line["verdict"]) for line in map(json.loads, said.splitlines())]

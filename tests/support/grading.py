@@ -1,12 +1,16 @@
 """Grade programs in a test."""
 
 import csv
+import subprocess
 import sys
+import tempfile
 from pathlib import Path
 
 from tests.support import repetitions
 from tools.commands import grade
-from tools.judge import grading
+from tools.judge import grading, guard
+from tools.judge.hand_in import list_launches
+from tools.judge.isolation import IsolatedCopy
 from tools.judge.results import ChallengeResult, StageResult
 from tools.judge.stage_grading import StageJudge
 from tools.judge.submission import build_run_command
@@ -23,7 +27,7 @@ def judged(node, text: str, number: int, folder: Path, seed: int = 1) -> Challen
 
 def judged_file(node, file: Path, number: int, seed: int = 1) -> ChallengeResult:
     """Grade a file. After a timeout on a busy machine, try again, as the judge advises."""
-    arguments = node, [sys.executable, str(file)], number, seed, file
+    arguments = node, [sys.executable, str(file)], number, seed, list_launches(file)[0]
     result = grading.grade(*arguments)
     for _ in range(MAX_REPETITIONS):
         if result.cause != "timeout":
@@ -60,6 +64,28 @@ def outcome(judge: StageJudge, stages=range(1, 9)) -> tuple[str | None, list[str
         if result.failure:
             return f"{stage} {result.failure.why}", [*warnings]
     return None, [*warnings]
+
+
+def write(folder: Path, files: dict[str, str]) -> None:
+    for name, text in files.items():
+        (folder / name).parent.mkdir(parents=True, exist_ok=True)
+        (folder / name).write_text(text, encoding="utf-8")
+
+
+def run_in_copy(file: Path, work: Path, root: Path | None = None, judge_port: int = 1):
+    """Run a hand-in to its end, in the usual way. Return its copy, its guard and its output."""
+    work = Path(tempfile.mkdtemp(dir=work))
+    variables = {
+        "RABBITMQ_URL": f"amqp://127.0.0.1:{judge_port}",
+        "SERVICE_URL": "http://127.0.0.1:2",
+    }
+    its_guard = guard.Guard(work, variables)
+    launch = list_launches(file, root)[0]
+    copy = IsolatedCopy(build_run_command(file), launch, work, variables, its_guard)
+    done = subprocess.run(
+        copy.command, cwd=copy.folder, env=copy.environment, capture_output=True, timeout=120
+    )
+    return copy, its_guard, (done.stdout + done.stderr).decode(errors="replace").strip()
 
 
 def grade_all(where, path) -> int:

@@ -121,13 +121,13 @@ def add_build_flags(parser: KitArgumentParser) -> None:
 
 
 def add_grade_flags(parser: KitArgumentParser) -> None:
-    add_yes_flag(parser)
+    add_yes_flag(parser, "instala lo que falte y, con un solo programa, lo ejecuta sin preguntar")
     parser.add_argument(
         "file",
         nargs="?",
         type=Path,
-        metavar="ARCHIVO.py",
-        help="el programa, o una carpeta con los de toda la clase",
+        metavar="ARCHIVO",
+        help="el programa, en Python, Node o Java, o una carpeta con los de toda la clase",
     )
     parser.add_argument(
         "--command",

@@ -269,7 +269,7 @@ def _print_stage_result(build: StudentProgram, number: int, result: StageResult)
         console.print_line(
             f"· {build.format_stage_title(number)}\n     Sin comprobar: {result.unchecked}."
         )
-    else:
+    elif not (result.failure or result.undecided):
         console.print_line(f"✔ {build.format_stage_title(number)}", "ok")
 
 

@@ -1,20 +1,22 @@
 """`kit.py grade`: grade a student's program in the challenges, or every program of a folder."""
 
+import os
 import random
-import sys
 import textwrap
 from argparse import Namespace
 from collections import Counter
 from contextlib import ExitStack
+from itertools import count, groupby
 from pathlib import Path
 
 from terminal import cli, console
 from terminal.broker.greeting import require_quorum_queues
 from terminal.config import ROOT
-from tools.judge import batch, brokers, submission
+from tools.judge import address, batch, brokers, guard, jobs, rows, submission
 from tools.judge.challenges import CHALLENGES
 from tools.judge.display import JUDGED_AS_COURSE_NOTICE, WIDTH, print_evidence, print_message_body
 from tools.judge.grading import grade
+from tools.judge.jobs import GradingJob
 from tools.judge.results import VERDICTS, ChallengeResult, Verdict, ungraded_result
 from tools.judge.rules import RULES
 from tools.judge.sandbox import QUEUE, DisposableBroker
@@ -24,6 +26,10 @@ RESULTS_FOLDER = ROOT / ".state"  # has each challenge's latest page, and the re
 DEFAULT_CHALLENGES = (1, 2, 4, 5)  # those for a consumer that does not call the service
 BY_CHALLENGES = f"El juez lo califica con los retos, en los que un consumidor lee de {QUEUE}."
 TRY_COURSE = "Si es un consumidor del proyecto del curso, repite el comando con --course."
+NO_OWN_ROW = {
+    "shared": "No se califica: el motivo va en la fila de su carpeta.",
+    "none": "Es un módulo de otro programa, y no tiene fila.",
+}
 
 
 def run(arguments: Namespace) -> int:
@@ -55,7 +61,7 @@ def main(
     if file and file.is_dir():
         if command is not None:
             console.print_error(
-                "Aviso: con una carpeta, --command no se usa. Se califica cada archivo .py de ella."
+                "Aviso: con una carpeta, --command no se usa. Se califica cada programa de ella."
             )
         return _grade_folder(file, challenges, seed, yes, csv_file, course)
     if csv_file:
@@ -67,12 +73,12 @@ def main(
 
 def _resolve_program_command(file: Path | None, command: str | None) -> list[str] | str:
     if (file is None) == (command is None):
-        cli.wrong_usage('di qué programa: un archivo .py o --command "node consumer.js"')
-    if file:
-        if not file.is_file():
-            cli.wrong_usage(f"no existe el archivo {file}")
-        return [sys.executable, str(file.resolve())]
+        cli.wrong_usage('di qué programa: un archivo o --command "node consumer.js"')
+    if file and not file.is_file():
+        cli.wrong_usage(f"no existe el archivo {file}")
     try:
+        if file:
+            return batch.build_command(file)
         return submission.split_command(command or "", "--command")
     except ValueError as error:
         cli.wrong_usage(str(error))
@@ -87,16 +93,15 @@ def _grade_program(
     course: bool | None,
 ) -> int:
     """Grade one program in each of the challenges, all on one broker."""
-    named = batch.parse_challenge_number(file.name) if file else None
+    named = jobs.parse_challenge_number(file.name) if file else None
     is_guessed = bool(file) and course is None and not (challenges or named)
-    if file and (course or (is_guessed and submission.is_course_consumer(file))):
-        return _grade_by_stages(file, seed, yes)
+    if file and (course or (is_guessed and _seems_course_consumer(file))):
+        return _grade_by_stages(file, _explain_why_not_run(file, command, yes), seed, yes)
     numbers = challenges or ([named] if named else DEFAULT_CHALLENGES)
-    problem = (
-        submission.explain_why_cannot_run(Path(command[-1])) if isinstance(command, list) else ""
-    )
     if file and submission.is_for_build_command(file):
         problem = f"este consumidor va por etapas: python kit.py build {file}"
+    else:
+        problem = _explain_why_not_run(file, command, yes)
     if not problem:
         console.print_line(f"{BY_CHALLENGES} {TRY_COURSE}" if is_guessed else BY_CHALLENGES)
     results = []
@@ -104,11 +109,13 @@ def _grade_program(
         _check_broker_version(broker)
         for number in numbers:
             _print_title(f"Reto {number}: {CHALLENGES[number].title} · semilla {seed}")
+            page_file = RESULTS_FOLDER / f"reto{number}.html"
             if problem:
                 result = ungraded_result(number, seed, problem)
+            elif file:
+                result = batch.run_job(broker, GradingJob(file, number, ""), seed, page_file)
             else:
-                page_file = RESULTS_FOLDER / f"reto{number}.html"
-                result = grade(broker, command, number, seed, file, page_file=page_file)
+                result = grade(broker, command, number, seed, page_file=page_file)
             if console.json_mode:
                 console.print_json(result.as_json())
             else:
@@ -131,18 +138,46 @@ def _grade_program(
     return _exit_code_for_verdicts({result.verdict for result in results})
 
 
-def _grade_by_stages(file: Path, seed: int, yes: bool) -> int:
+def _seems_course_consumer(file: Path) -> bool:
+    """A consumer of the workshop suits the challenges only if it reads their queue."""
+    if submission.is_workshop_consumer(file) and not submission.is_for_build_command(file):
+        return f'"{QUEUE}"' not in submission.read_source(file).replace("'", '"')
+    return submission.is_course_consumer(file)
+
+
+def _explain_why_not_run(file: Path | None, command: list[str] | str, yes: bool) -> str:
+    """Return why one program is not run, or "". Ask before one that the judge cannot guard."""
+    last_word = Path(command[-1]) if isinstance(command, list) else None
+    problem = submission.explain_why_cannot_run(last_word) if last_word else ""
+    if problem or guard.is_guarded(command, file):
+        return problem
+    if last_word and (problem := address.explain_hard_coded_address(last_word)):
+        return problem
+    if yes or not (broker := guard.find_running_broker()):
+        return ""
+    question = (
+        f"Tienes un broker en marcha en {broker}, y el juez no puede impedir que este programa lo"
+        " use. Si lleva escrita esa dirección, puede vaciar tus colas. ¿Ejecutarlo?"
+    )
+    if cli.confirm(question):
+        return ""
+    return f"{guard.explain_unguarded(broker)}; si solo usa RABBITMQ_URL, basta con añadir --yes"
+
+
+def _grade_by_stages(file: Path, problem: str, seed: int, yes: bool) -> int:
     """Grade a course consumer by the stages of `build`, since no challenge suits it."""
-    job = batch.GradingJob(file, 0, submission.explain_why_cannot_run(file), course=True)
+    consumes = bool(submission.CONSUMES.search(submission.read_source(file)))
+    job = GradingJob(file, 0, problem, course=True, calls_consume=consumes)
     console.print_line(f"{JUDGED_AS_COURSE_NOTICE} Con --no-course, lo califica con los retos.")
-    with brokers.open_broker(yes, () if job.skip_reason else [1]) as broker:
+    with brokers.open_broker(yes, () if problem else [1]) as broker:
         result = batch.run_job(broker, job, seed)
     if console.json_mode:
         console.print_json(result.as_json())
     print_message_body(result.evidence.body)
+    _print_warnings(result)
     label, colour = VERDICTS[result.verdict]
     console.print_line(f"\nPara ver cada etapa: python kit.py build {file} --course")
-    console.print_line(f"{label}: {result.reason}.", colour)
+    console.print_line(f"{label}: {rows.summarize_result(result)}.", colour)
     return _exit_code_for_verdicts({result.verdict})
 
 
@@ -160,54 +195,93 @@ def _grade_folder(
     csv_file: Path | None,
     course: bool | None,
 ) -> int:
-    """Grade every program in a folder.
-
-    Print a line, and write a row of the CSV file, for each program and challenge.
-    """
-    jobs = batch.find_jobs(folder, challenges, course)
-    if not jobs:
-        cli.wrong_usage(f"en la carpeta {folder} no hay ningún programa .py")
+    """Grade every program in a folder. Print each row, and write it to the CSV file."""
+    folder = Path(os.path.abspath(folder))
+    found = jobs.find_jobs(folder, challenges, course)
+    if not found:
+        cli.wrong_usage(f"en la carpeta {folder} no hay ningún programa")
     table = ResultsCsvWriter(csv_file, RESULTS_FOLDER)
     counts: Counter[str] = Counter()
+
+    def report(path: Path, result: ChallengeResult) -> None:
+        counts[VERDICTS[result.verdict][0]] += 1
+        _report_row(str(path.relative_to(folder)), result, table)
+
+    announced = [job for job in found if rows.is_announced(job)]
+    positions = count(1)
     # The stages need the same broker as challenge 1, which does not kill it.
-    numbers = {job.number or 1 for job in jobs if not job.skip_reason}
+    numbers = {job.number or 1 for job in found if not job.skip_reason}
     with brokers.open_broker(yes, numbers) as broker, ExitStack() as stack:
-        if any(job.number for job in jobs):  # the stages need no quorum queue
+        if any(job.number for job in found):  # the stages need no quorum queue
             _check_broker_version(broker)
         stack.enter_context(table)
-        for position, job in enumerate(jobs, start=1):
-            name = str(job.file.relative_to(folder))
-            _print_title(f"{position} de {len(jobs)}: {console.clean(name)}")
-            _print_judging_mode(job)
-            result = batch.run_job(broker, job, seed)
-            label, colour = VERDICTS[result.verdict]
-            sentence = batch.summarize_result(result)
-            counts[label] += 1
-            table.write_result(name, result, sentence)
-            if console.json_mode:
-                console.print_json({"file": name} | result.as_json())
-            line = f"Reto {job.number}: {label}" if job.number else label
-            console.print_line(f"  {line}: {sentence}" if sentence else f"  {line}", colour)
-            for warning in result.stages.warnings if result.stages else ():
-                console.print_line(f"  Aviso: {console.clean(warning)}.", "warn")
-    summary = ", ".join(f"{label}: {count}" for label, count in sorted(counts.items())) + "."
+        for shared_row, group in groupby(found, key=lambda job: job.shared_row):
+            # What is not run comes first, so that Ctrl-C leaves it in its folder's row.
+            own_jobs = sorted(group, key=rows.is_announced)
+            rest = []
+            try:
+                for job in own_jobs:
+                    if rows.is_announced(job):
+                        name = console.clean(job.file.relative_to(folder))
+                        _print_title(f"{next(positions)} de {len(announced)}: {name}")
+                        _print_judging_mode(job)
+                    result = _run_job_of_folder(broker, job, seed)
+                    place = rows.choose_row(job, result)
+                    if place == "own":
+                        report(job.file, result)
+                    elif place == "shared":
+                        rest.append((job.file, result))
+                    if place != "own" and rows.is_announced(job):
+                        console.print_line(f"  {NO_OWN_ROW[place]}")
+            finally:
+                if shared_row and rest:
+                    path, result = rows.merge_rows(shared_row, rest, [job.file for job in own_jobs])
+                    _print_title(f"Sin nota: {console.clean(path.relative_to(folder))}")
+                    report(path, result)
+    summary = ", ".join(f"{label}: {times}" for label, times in sorted(counts.items())) + "."
     if csv_file:
         summary += f" La tabla está en {csv_file}."
     console.print_line(f"\n{summary}")
     return cli.EXIT_OK
 
 
-def _print_judging_mode(job: batch.GradingJob) -> None:
+def _run_job_of_folder(
+    broker: DisposableBroker | str, job: GradingJob, seed: int
+) -> ChallengeResult:
+    """Nobody is asked, and --yes is no consent: the teacher has not read these programs."""
+    is_unguarded = not job.skip_reason and job.file.name.lower().endswith(".java")
+    if is_unguarded and (running := guard.find_running_broker()):
+        job = job._replace(skip_reason=guard.explain_unguarded(running))
+    return batch.run_job(broker, job, seed)
+
+
+def _report_row(name: str, result: ChallengeResult, table: ResultsCsvWriter) -> None:
+    label, colour = VERDICTS[result.verdict]
+    sentence = rows.summarize_result(result)
+    table.write_result(name, result, sentence)
+    if console.json_mode:
+        console.print_json({"file": name} | result.as_json())
+    line = f"Reto {result.challenge}: {label}" if result.challenge else label
+    console.print_line(f"  {line}: {console.clean(sentence)}" if sentence else f"  {line}", colour)
+    _print_warnings(result)
+
+
+def _print_judging_mode(job: GradingJob) -> None:
     """Print how a program of a folder is judged.
 
     Print nothing for a challenge, because the line of its verdict names it.
     """
     if job.course:
         console.print_line("  Por etapas, como un consumidor del curso; --no-course lo evita.")
-    elif job.skip_reason == batch.NO_CHALLENGE_REASON:
+    elif job.skip_reason == jobs.NO_CHALLENGE_REASON:
         console.print_line(f"  {TRY_COURSE}")
     elif not (job.number or job.skip_reason):
         console.print_line("  Por etapas, según lo que escribe en EFFECTS_FILE.")
+
+
+def _print_warnings(result: ChallengeResult) -> None:
+    for warning in result.warnings:
+        console.print_line(f"  Aviso: {console.clean(warning)}.", "warn")
 
 
 def _check_broker_version(broker: DisposableBroker | str) -> None:
@@ -223,6 +297,7 @@ def print_result(result: ChallengeResult) -> None:
     if not result.cause:
         _print_rule_results(result)
     print_evidence(result.evidence)
+    _print_warnings(result)
     if result.hint:
         console.print_line("\n" + textwrap.fill(f"Pista: {result.hint}", WIDTH))
     label, colour = VERDICTS[result.verdict]
@@ -234,7 +309,7 @@ def _print_summary(results: list[ChallengeResult]) -> None:
     console.print_line("\nResumen:")
     for result in results:
         label, colour = VERDICTS[result.verdict]
-        sentence = batch.summarize_result(result)
+        sentence = rows.summarize_result(result)
         first_rule = next(iter(result.broken), "")
         if first_rule:
             sentence = f"no se cumple «{RULES[first_rule]}»: {sentence}"

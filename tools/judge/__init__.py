@@ -14,7 +14,8 @@ The harness:
     harness.py                 runs, publishes, kills and waits
     recorder.py, history.py    write and hold the history
     program.py                 the program's process
-    isolation.py               a hand-in's folder and environment, with _connection_guard.py
+    isolation.py               a hand-in's copy and environment, with _import_fallback.py
+    guard.py                   keeps it from the teacher's brokers, with _connection_guard.*
     effects.py                 reads what the program has done
     fake_service.py            the HTTP service that challenges call
     load.py                    tells a busy machine from an idle program
@@ -25,10 +26,11 @@ The harness:
 
 Before and after a run:
     submission.py, address.py  how to run a file, or why it cannot be run
-    _modules.py                the modules that a Python program imports from its folder
-    _hand_in_files.py          the files that belong to a hand-in
+    _modules.py                the modules that a program imports from its folder
+    hand_in.py                 the files that are copied with a hand-in, and the ways to start it
     skeleton.py, progress.py   the file that a student starts from, and how far it has come
-    batch.py, table.py         a folder of submissions, and its CSV file
+    jobs.py, batch.py          find the programs of a class's folder, and run each
+    rows.py, table.py          that folder's rows, and their CSV file
     results.py, display.py     the results, their JSON, and how they are printed
     tracking.py, report.py     the HTML page of the event that shows a failure
 """

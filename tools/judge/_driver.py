@@ -11,9 +11,10 @@ from pathlib import Path
 
 from tools.judge import report, submission
 from tools.judge.effects import EffectsReader
+from tools.judge.hand_in import Launch
 from tools.judge.harness import Harness
 from tools.judge.history import HistoryItem
-from tools.judge.results import FailureEvidence, Violation
+from tools.judge.results import Conduct, FailureEvidence, Violation
 from tools.judge.sandbox import Sandbox
 
 
@@ -23,14 +24,41 @@ def open_harness(
     effects_in: Callable[[Path], EffectsReader],
     command: list[str] | str,
     file: Path | None,
-    origin: submission.Origin,
+    launch: Launch | None,
     seed: int | None = None,
+    is_guarded: bool = False,
 ) -> Iterator[Harness]:
     """Yield a harness whose program and effects are in a temporary folder."""
     with tempfile.TemporaryDirectory(prefix="kit-judge-", ignore_cleanup_errors=True) as name:
         folder = Path(name)
-        with Harness(sandbox, effects_in(folder), command, file, folder, seed, origin) as harness:
+        effects = effects_in(folder)
+        with Harness(sandbox, effects, command, file, folder, seed, launch, is_guarded) as harness:
             yield harness
+
+
+def observe_conduct(harness: Harness, has_worked: bool) -> Conduct:
+    history = harness.history
+    subscribed = history.declared.subscribed_queues
+
+    def are_dead_letter_queues(queues: set[str]) -> bool:
+        is_dead = history.declared.is_dead_letter_queue
+        return bool(queues) and all(is_dead(name) and name not in subscribed for name in queues)
+
+    requested = history.requested_queues | history.consumed_queues
+    named = history.named_queues.copy()
+    reads_dead_letters = are_dead_letter_queues(requested)
+    connected = bool(harness.proxy.accepted)
+    has_failed = connected and bool(history.exit_code or harness.proxy.refusal)
+    return Conduct(
+        connected,
+        published=bool(harness.proxy.published),
+        consumes=bool(requested) and not reads_dead_letters,
+        reads_dead_letters=reads_dead_letters,
+        was_given_events=bool(history.consumed_queues),
+        has_worked=has_worked,
+        failed_to_declare=has_failed and not are_dead_letter_queues(named),
+        exit_code=history.exit_code,
+    )
 
 
 def end_program_and_explain_error(harness: Harness) -> str:

@@ -1,6 +1,7 @@
 """Grade one program in one challenge: run it, inject the faults, and check the rules."""
 
 import json
+from dataclasses import replace
 from pathlib import Path
 from statistics import median
 
@@ -9,8 +10,13 @@ from pika.exceptions import AMQPChannelError, AMQPError
 from common.exchange import topology
 from terminal.sentences.causes import describe
 from tools.brokers.node import NodeError
-from tools.judge import address
-from tools.judge._driver import collect_evidence, end_program_and_explain_error, open_harness
+from tools.judge import address, guard
+from tools.judge._driver import (
+    collect_evidence,
+    end_program_and_explain_error,
+    observe_conduct,
+    open_harness,
+)
 from tools.judge.challenges import (
     CHALLENGES,
     TIME_LIMIT_S,
@@ -19,11 +25,11 @@ from tools.judge.challenges import (
     record_publisher_final_state,
 )
 from tools.judge.effects import PointsDatabaseReader, SizeLimitExceeded
+from tools.judge.hand_in import Launch
 from tools.judge.harness import EVENTS_TO_PUBLISH, Harness, ProgramEnded
 from tools.judge.results import ChallengeResult, UndecidedCause, Verdict, Violation, ungraded_result
 from tools.judge.rules import HINTS, RULES, check_rules, is_run_inconclusive
 from tools.judge.sandbox import QUEUE, DisposableBroker, PrivateVhost, SharedVhost
-from tools.judge.submission import Origin
 
 SLOW_MACHINE_FACTOR = 3  # above this slowdown, a publisher that has begun is not called inactive
 SLOW_EVENT_S = 0.25  # above this time for each event, a timeout is blamed on the program
@@ -40,35 +46,44 @@ def grade(
     command: list[str] | str,
     number: int,
     seed: int,
-    file: Path | None = None,
+    launch: Launch | None = None,
     verbose: bool = True,
     page_file: Path | None = None,
-    origin: Origin = Origin.SHARED_FOLDER,
 ) -> ChallengeResult:
     """Grade a program in one challenge.
 
     `broker` is a running node, or the URL of a virtual host that must be left unchanged. The
-    command runs a copy of `file`, or without one in the current folder. With `verbose`, progress is
-    printed each second. With `page_file`, an HTML page shows the first event that breaks a rule.
+    command runs in a copy of the hand-in of `launch`, or without one in the current folder. With
+    `verbose`, progress is printed each second. With `page_file`, an HTML page shows the first event
+    that breaks a rule.
     """
     if isinstance(broker, str) and CHALLENGES[number].kills_broker:
         return ChallengeResult(number, seed, "ungraded", "needs own broker", NEEDS_OWN_BROKER)
     sandbox = (
         SharedVhost(broker, (QUEUE,)) if isinstance(broker, str) else PrivateVhost(broker, seed)
     )
-    with open_harness(sandbox, PointsDatabaseReader, command, file, origin, seed) as harness:
+    file = launch and launch.file
+    is_guarded = guard.is_guarded(command, file)
+    with open_harness(
+        sandbox, PointsDatabaseReader, command, file, launch, seed, is_guarded
+    ) as harness:
         harness.verbose = verbose
         harness.time_limit_s = TIME_LIMIT_S
         rules, cause, reason = _run_challenge(
             harness, number, in_student_vhost=isinstance(broker, str)
         )
         known_error = end_program_and_explain_error(harness)
-        if refused := harness.explain_refused_connection():
-            return ungraded_result(number, seed, refused)
-        if (harness.history.program_exited or cause) and (
-            why := _explain_refused_declaration(harness) or known_error
-        ):
-            return ungraded_result(number, seed, why)
+        warnings = harness.list_warnings()
+        is_for_publisher = CHALLENGES[number].is_for_publisher
+        has_worked = harness.proxy.published if is_for_publisher else harness.effects.totals
+        conduct = observe_conduct(harness, bool(has_worked))
+        why_not = harness.explain_refused_connection()
+        if not why_not and (harness.history.program_exited or cause):
+            why_not = _explain_refused_declaration(harness) or known_error
+        if why_not:
+            return replace(
+                ungraded_result(number, seed, why_not), warnings=warnings, conduct=conduct
+            )
         broken = {rule: result for rule, result in rules.items() if isinstance(result, Violation)}
         first = next(iter(broken.values()), None)
         hint = (first.hint or first.rule) if first else ""
@@ -92,8 +107,10 @@ def grade(
         hint=HINTS[hint] if hint else "",
         evidence=evidence,
         ignores_queue=cause in (None, "no activity")
-        and not CHALLENGES[number].is_for_publisher
+        and not is_for_publisher
         and QUEUE not in harness.history.consumed_queues,
+        warnings=warnings,
+        conduct=conduct,
     )
 
 

@@ -4,6 +4,7 @@ A scenario (challenges.py, stages.py) tells the harness what to publish and what
 recorder writes down what happens, and the rules read only that history.
 """
 
+import os
 import random
 import time
 import uuid
@@ -20,18 +21,20 @@ from terminal import config, console
 from common import exchange
 from common.plumbing.parameters import parameters
 from ecomarket import events
+from terminal.urls import BrokerUrl
 from tools.brokers.sync_channel import Refused, SyncChannel
-from tools.judge import address, submission
+from tools.judge import submission
 from tools.judge._no_proxy import no_proxy_variables
 from tools.judge.effects import EffectsReader
 from tools.judge.fake_service import FakeService
+from tools.judge.guard import Guard
+from tools.judge.hand_in import Launch
 from tools.judge.history import POINTS_PER_EVENT, BindingChanged, ScenarioEvent
 from tools.judge.isolation import IsolatedCopy
 from tools.judge.load import LoadMeter
 from tools.judge.program import ProgramUnderTest
 from tools.judge.recorder import HistoryRecorder
 from tools.judge.sandbox import QUEUE, PrivateVhost, Sandbox
-from tools.judge.submission import Origin
 from tools.system.wait import wait_until
 from tools.wire.events import BrokerBack, BrokerGone
 
@@ -55,6 +58,7 @@ class Harness:
     """A context manager that owns the program, its sandbox, the proxy and the fake service.
 
     With a `file`, the command runs a copy of it in `work`; otherwise it runs in the current folder.
+    With a `launch`, the file is a hand-in, and gets neither the user's variables nor their .env.
     The methods raise AMQPError and OSError if the broker fails.
     """
 
@@ -66,7 +70,8 @@ class Harness:
         file: Path | None,
         work: Path,
         seed: int | None = None,
-        origin: Origin = Origin.AUTHOR,
+        launch: Launch | None = None,
+        is_guarded: bool = False,
     ):
         self.sandbox = sandbox
         self.effects = effects
@@ -89,7 +94,6 @@ class Harness:
         self.record = self.recorder.record
         self.service = FakeService(self.recorder.on_service_call, MAX_CALLS)
         self.proxy = sandbox.open_proxy(self.recorder)
-        folder = file.resolve().parent if file else Path.cwd()
         environment = {
             "RABBITMQ_URL": sandbox.program_url(self.proxy.port),
             "SERVICE_URL": self.service.url,
@@ -97,15 +101,20 @@ class Harness:
             **SETTINGS,
             **effects.environment,
         }
-        self._file = file
+        self._guard = Guard(work, environment) if is_guarded else None
+        if self._guard:
+            self.proxy.login = BrokerUrl(environment["RABBITMQ_URL"])
         self._copy: IsolatedCopy | None = None
-        if file and origin is not Origin.AUTHOR:
+        if launch:
             assert isinstance(command, list)
-            copy = IsolatedCopy(command, file, origin is Origin.OWN_FOLDER, work, environment)
+            copy = self._copy = IsolatedCopy(command, launch, work, environment, self._guard)
             command, folder, environment = copy.command, copy.folder, copy.environment
-            self._copy = copy
         else:
+            folder = file.resolve().parent if file else Path.cwd()
             environment |= no_proxy_variables(folder)
+            if self._guard:
+                own_options = os.environ.get("NODE_OPTIONS", "")
+                environment["NODE_OPTIONS"] = f"{self._guard.write_for_node()} {own_options}"
             if file:
                 command, folder = submission.prepare_working_copy(command, file, work, environment)
         self.program = ProgramUnderTest(
@@ -212,11 +221,13 @@ class Harness:
 
     def explain_refused_connection(self) -> str:
         """Say which of the teacher's brokers a hand-in has tried to reach, or return ""."""
-        tried = self._copy and self._copy.first_refused_address()
-        if not (self._file and tried):
-            return ""
-        is_nodejs = self._file.name.endswith(submission.NODEJS_SUFFIXES)
-        return address.explain_refused_connection(self._file, tried, is_nodejs)
+        return self._guard.explain_refusal() if self._guard else ""
+
+    def list_warnings(self) -> list[str]:
+        """Say what the judge has changed in order to run a hand-in."""
+        of_address = self._guard and self._guard.warn_of_fixed_address()
+        of_exchange = self._copy and self._copy.warn_of_exchange_type()
+        return [warning for warning in (of_address, of_exchange) if warning]
 
     def kill_program(self) -> None:
         """Send SIGKILL to the program. May be called from any thread."""

@@ -1,9 +1,5 @@
-"""Run a hand-in alone: with its own files, a short environment and no way to the teacher's broker.
+"""Prepare a hand-in to run alone: in a copy of its folder, with a short environment and a guard."""
 
-This stops a student's mistakes. It cannot contain a hostile program, which runs as the teacher.
-"""
-
-import json
 import os
 import shutil
 import site
@@ -15,19 +11,14 @@ from collections.abc import Mapping
 from contextlib import suppress
 from functools import cache
 from pathlib import Path
-from urllib.parse import urlsplit
 
 from terminal import config
-from terminal.management import default_address
 from terminal.namesakes import PACKAGES
-from terminal.urls import AMQP_PORTS
-from tools.classroom import store
-from tools.judge import _connection_guard, submission
-from tools.judge._hand_in_files import find_own_files, is_kit_package
-from tools.judge._modules import is_library
+from tools.judge import _connection_guard, _import_fallback, submission
 from tools.judge._no_proxy import LOCAL_HOSTS, VARIABLES
+from tools.judge.guard import Guard
+from tools.judge.hand_in import Launch
 from tools.lessons.excerpts import SCRIPTS
-from tools.system.files import read_or_empty
 
 # What Python, Node and Java need in order to start. The last two lines are for Windows.
 INHERITED = (
@@ -37,107 +28,110 @@ INHERITED = (
     *("PROGRAMFILES", "PROGRAMDATA", "PROCESSOR_ARCHITECTURE", "NUMBER_OF_PROCESSORS"),
 )
 PRIVATE_FOLDERS = "HOME", "USERPROFILE", "APPDATA", "LOCALAPPDATA", "TMPDIR", "TEMP", "TMP"
-WEB_PORTS = {"http": 80, "https": 443}
-MANAGEMENT_PORTS = 15672, 15671
 KIT_MODULES = *PACKAGES, *SCRIPTS, "users_service.py"
 NODE_TIMEOUT_S = 30
-# What _connection_guard.py is to Python. Every client of Node opens its socket with this method.
-NODE_GUARD = """\
-const {Socket} = require("net");
-const [closed, log] = %s;
-const connect = Socket.prototype.connect;
-Socket.prototype.connect = function (...given) {
-  const [first, second] = given.flat();
-  const to = typeof first === "object" ? first : {port: first, host: second};
-  const host = typeof to.host === "string" ? to.host : "localhost";
-  const hosts = closed[Number(to.port)];
-  if (!hosts || (hosts.length && !hosts.includes(host))) return connect.apply(this, given);
-  require("fs").appendFileSync(log, `${host}:${to.port}\\n`);
-  process.nextTick(() => this.destroy(new Error(`el juez no deja usar ${host}:${to.port}`)));
-  return this;
-};
+# These lines end the copy of a topology, because the judge's events have no routing key.
+USE_FANOUT = """
+if globals().get("EXCHANGE_TYPE", "fanout") != "fanout":
+    EXCHANGE_TYPE = "fanout"
+    open({mark!a}, "w").close()
 """
+FANOUT_WARNING = (
+    f"{config.TOPOLOGY_FILE} elige otro tipo de exchange, y el juez usó un fanout: las claves de"
+    " enrutamiento quedan sin comprobar"
+)
 
 
 class IsolatedCopy:
     """A hand-in's `command`, `folder` and whole `environment`, prepared in the folder `work`.
 
-    `variables` are the judge's own, which name the addresses that the program may use.
+    `variables` are the judge's own, which name the addresses that the program may use. Only Java
+    has no `guard`.
     """
 
     def __init__(
         self,
         command: list[str],
-        file: Path,
-        has_own_folder: bool,
+        launch: Launch,
         work: Path,
         variables: Mapping[str, str],
+        guard: Guard | None,
     ) -> None:
-        file = file.resolve()
-        self.folder = work / "carpeta"
+        self._launch = launch
         self._work = work
-        self._log = work / "refused.txt"
-        self._closed = _list_teachers_brokers()
-        for name in "RABBITMQ_URL", "SERVICE_URL":
-            self._closed.pop(urlsplit(variables[name]).port or 0, None)
+        self._fanout_mark = work / "fanout"
+        self.folder = self._copy_of(launch.start)
         variables = {**variables, **dict.fromkeys(VARIABLES, ",".join(LOCAL_HOSTS))}
         self.environment = (
             {name: os.environ[name] for name in INHERITED if name in os.environ}
             | dict.fromkeys(PRIVATE_FOLDERS, str(work))
             | variables
         )
-        files = find_own_files(file, has_own_folder)
-        program = self._copy_files(files)
-        self._copy_kit(file.parent, "\n".join(map(submission.read_source, files)))
-        submission.write_variables_to_dotenv(self.folder, variables)
-        (work / ".env").touch()  # load_dotenv() searches upwards, and stops here.
-        copies = {str(file): program, str(file.parent / "lib" / "*"): self.folder / "lib" / "*"}
-        self.command = [str(copies.get(word, word)) for word in command]
+        program = self._copy_hand_in(variables)
+        if not guard:
+            self.command = submission.build_java_command(program, self.folder)
+            if "HOME" in os.environ:  # A version manager finds Java there. Java itself ignores it.
+                self.environment["HOME"] = os.environ["HOME"]
+            return
+        self.environment["NODE_OPTIONS"] = guard.write_for_node()
         if command[0] == sys.executable:
-            self.command[0] = self._create_python()
-        elif command[0] == "node":
-            self.command[0] = self._prepare_node(file)
-        elif "HOME" in os.environ:  # A version manager finds Java there. Java itself ignores it.
-            self.environment["HOME"] = os.environ["HOME"]
+            self.command = [self._create_python(guard, self._copy_kit()), str(program)]
+            if program.parent != self.folder:  # As a module, it may have relative imports.
+                parts = program.relative_to(self.folder).with_suffix("").parts
+                self.command[1:] = "-m", ".".join(parts)
+        else:
+            self._link_node_modules()
+            self.command = [_find_node(), str(program)]
 
-    def first_refused_address(self) -> str:
-        """Return the host and port of a broker that the program tried to reach, or ""."""
-        return read_or_empty(self._log).partition("\n")[0]
+    def warn_of_exchange_type(self) -> str:
+        return FANOUT_WARNING if self._fanout_mark.exists() else ""
 
-    def _copy_files(self, files: list[Path]) -> Path:
-        """Copy the files, up to the limit. Return the copy of the first, which is the program."""
-        source = files[0].parent
-        bytes_left = submission.MAX_BYTES
-        self.folder.mkdir()
-        for file in files:
-            with suppress(OSError):
-                if (size := file.stat().st_size) <= bytes_left:
-                    bytes_left -= size
-                    submission.copy_file(file, self.folder / file.relative_to(source))
-        program = self.folder / files[0].name
-        if program.suffix == ".py" and is_library(program.stem) and program.exists():
-            return program.rename(program.with_name(f"_entrega_{program.name}"))
+    def _copy_of(self, path: Path) -> Path:
+        root = self._launch.root
+        return self._work / "entrega" / root.name / path.relative_to(root)
+
+    def _copy_hand_in(self, variables: Mapping[str, str]) -> Path:
+        """Copy the files and folders of the launch, and return the copy of the program."""
+        file = self._launch.file
+        hiding = set(self._launch.list_hiding_modules())
+        program = self._copy_of(file)
+        if file in hiding:
+            program = program.with_name(f"_entrega_{file.name}")
+        submission.copy_file(file, program)
+        for path in self._launch.paths:
+            if path != file and not (hiding and hiding.intersection((path, *path.parents))):
+                copy = self._copy_of(path)
+                with suppress(OSError):
+                    if path.is_dir():
+                        copy.mkdir(parents=True)
+                    else:
+                        submission.copy_file(path, copy)
+                if path.name == ".env":
+                    submission.write_variables_to_dotenv(copy.parent, variables)
+        (self._work / ".env").touch()  # load_dotenv() searches upwards, and stops here.
         return program
 
-    def _copy_kit(self, source: Path, text: str) -> None:
-        """Copy the kit's modules if `text` names one. The originals would read the teacher's .env.
+    def _copy_kit(self) -> Path:
+        """Copy the kit's modules, because the originals would read the teacher's .env."""
+        (kit := self._work / "kit").mkdir()
+        folders = [*map(self._copy_of, self._launch.folders)]
+        for name in KIT_MODULES:
+            original = config.ROOT / name
+            own = [folder / name for folder in folders]
+            if original.is_dir():
+                shutil.copytree(original, kit / name)
+                for package in filter(Path.is_dir, own):  # It may only have screenshots.
+                    if not (package / "__init__.py").exists():
+                        shutil.copyfile(original / "__init__.py", package / "__init__.py")
+            elif original.exists() and not any(map(Path.exists, own)):
+                shutil.copy2(original, kit / name)
+        for folder in *folders, kit:
+            if (topology := folder / config.TOPOLOGY_FILE).is_file():
+                with topology.open("a", encoding="ascii") as stream:
+                    stream.write(USE_FANOUT.format(mark=str(self._fanout_mark)))
+        return kit
 
-        The packages that the student has handed in come first.
-        """
-        if not any(name.removesuffix(".py") in text for name in KIT_MODULES):
-            return
-        for package in filter(is_kit_package, map(source.joinpath, PACKAGES)):
-            shutil.copytree(package, self.folder / package.name)
-        (self._work / "kit").mkdir()
-        for path in filter(Path.exists, map(config.ROOT.joinpath, KIT_MODULES)):
-            copy = shutil.copytree if path.is_dir() else shutil.copy2
-            copy(path, self._work / "kit" / path.name)
-        topology = self.folder / config.TOPOLOGY_FILE
-        # As the only module of its folder, the topology would hide the kit's package.
-        if [*topology.parent.rglob("*.py")] == [topology]:
-            topology.replace(self._work / "kit" / config.TOPOLOGY_FILE)
-
-    def _create_python(self) -> str:
+    def _create_python(self, guard: Guard, kit: Path) -> str:
         """Create a virtual environment with the guard and this Python's packages.
 
         Its .pth file runs in each Python that the program starts, whatever variables that gets.
@@ -150,26 +144,32 @@ class IsolatedCopy:
         scheme = "venv" if "venv" in sysconfig.get_scheme_names() else default
         packages = Path(sysconfig.get_path("purelib", scheme, {"base": str(home)}))
         shutil.copyfile(_connection_guard.__file__, packages / "_judge_guard.py")
+        shutil.copyfile(_import_fallback.__file__, packages / "_judge_imports.py")
         installed = [*site.getsitepackages(), site.getusersitepackages()]
-        folders = [str(self._work / "kit"), *(path for path in sys.path if path in installed)]
+        sites = [path for path in sys.path if path in installed]
+        folders = [str(self._copy_of(folder)) for folder in self._launch.folders]
         (packages / "judge.pth").write_text(
-            f"import _judge_guard; _judge_guard.install({self._closed!a}, {str(self._log)!a})\n"
-            f"import site; list(map(site.addsitedir, {folders!a}))\n",
+            f"import _judge_guard; _judge_guard.install(*{guard.arguments!a})\n"
+            f"import site; list(map(site.addsitedir, {sites!a}))\n"
+            f"import _judge_imports; _judge_imports.install({folders!a}, {str(kit)!a})\n",
             encoding="ascii",
         )
         search_path = os.path.dirname(python), self.environment.get("PATH", os.defpath)
         self.environment["PATH"] = os.pathsep.join(search_path)
         return python
 
-    def _prepare_node(self, file: Path) -> str:
-        if not submission.link_node_modules(file, self.folder):
-            modules = submission.find_node_modules(file)
-            assert modules
-            shutil.copytree(modules, self.folder / "node_modules")
-        guard = self._work / "guard.cjs"
-        guard.write_text(NODE_GUARD % json.dumps([self._closed, str(self._log)]), encoding="ascii")
-        self.environment["NODE_OPTIONS"] = f'--require "{guard.as_posix()}"'
-        return _find_node()
+    def _link_node_modules(self) -> None:
+        """Link each node_modules above the program, and the nearest one above the hand-in."""
+        root = self._launch.root
+        places = {folder: self._copy_of(folder) for folder in self._launch.folders}
+        if outer := submission.find_node_modules(root / self._launch.file.name):
+            places.setdefault(outer.parent, self._work)
+        for folder, place in places.items():
+            if (modules := folder / "node_modules").is_dir():
+                try:
+                    (place / modules.name).symlink_to(modules, target_is_directory=True)
+                except OSError:  # Windows allows links only to some users.
+                    shutil.copytree(modules, place / modules.name)
 
 
 @cache
@@ -177,29 +177,3 @@ def _find_node() -> str:
     """Return Node itself, because a version manager's shim needs the teacher's variables."""
     command = [shutil.which("node") or "node", "-p", "process.execPath"]
     return subprocess.check_output(command, encoding="utf-8", timeout=NODE_TIMEOUT_S).strip()
-
-
-def _list_teachers_brokers() -> dict[int, list[str]]:
-    """Return the ports that a hand-in may not use, each with its hosts.
-
-    A port is closed on every host, because a broker has many names and addresses. Only the ports
-    of the web, which other services use too, list their hosts.
-    """
-    urls: list[str] = []
-    # A variable of the terminal may hide the broker of .env, which is the teacher's too.
-    for from_file in False, True:
-        with suppress(config.KitError, config.ConfigError):
-            flags = {name: value or None for name, value in config.dotenv().items() if from_file}
-            settings = config.load(flags)
-            urls += [*settings.urls, *map(default_address, settings.urls)]
-            urls.append(settings.management_url)
-    with suppress(config.KitError):
-        if classroom := store.load():
-            urls += [classroom.address, classroom.pages, f"amqp://{classroom.reached}"]
-    closed: dict[int, list[str]] = {port: [] for port in (*AMQP_PORTS.values(), *MANAGEMENT_PORTS)}
-    for url in map(urlsplit, filter(None, urls)):
-        port = url.port or (AMQP_PORTS | WEB_PORTS)[url.scheme]
-        hosts = closed.setdefault(port, [])
-        if port in WEB_PORTS.values():
-            hosts.append(url.hostname or "localhost")
-    return closed

@@ -16,6 +16,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from terminal.config import ROOT
+from terminal.urls import masked
 from tools.system.child import CHUNK_BYTES, ChildProcess, make_line_splitter
 from tools.system.wait import wait_until
 
@@ -29,6 +30,10 @@ PIKA_PROGRESS = re.compile(
     r"|Pika version \S+ connecting|Socket connected: <|Streaming transport linked up"
     r"|AMQPConnect\w+ - reporting success|Connection workflow succeeded|Created channel=\d"
 )
+# What Node and Java print below the line that says why a program has ended
+AFTER_THE_CAUSE = re.compile(
+    r"\s|$|[}\]]|Node\.js v\d|Require stack:|- (/|[A-Z]:)|\d+ errors?$|error: compilation failed"
+)
 MAX_CLAIMS = 10_000
 FLOOD_PAUSE_S = 0.02  # after a full chunk, so that a flood slows the program and not the judge
 EXIT_POLL_S = 0.001
@@ -36,6 +41,13 @@ MAX_SWEEPS = 20  # searches for stray children; a program may keep forking
 MARKER_VARIABLE = (
     "KIT_GRADE"  # an environment variable that identifies all of the program's children
 )
+
+
+def find_last_words(lines: list[str]) -> str:
+    """Return the last line that is not a part of a stack trace, or else the last one, or ""."""
+    filled = [line for line in lines if line.strip()]
+    own = [line for line in filled if not AFTER_THE_CAUSE.match(line)]
+    return (own or filled or [""])[-1].strip()
 
 
 def _users_environment(modules: Path | None) -> dict[str, str]:
@@ -138,12 +150,16 @@ class ProgramUnderTest:
         return self._tail[-TAIL_BYTES:].decode("utf-8", "replace")
 
     def last_output_lines(self) -> list[str]:
-        """Return the last lines, except pika's log of its progress.
+        """Return the last lines, without passwords and without pika's log of its progress.
 
         They may be incomplete. Clean them before printing them."""
         lines = self._tail.decode("utf-8", "replace").splitlines()
         own = "\n".join(line for line in lines if not PIKA_PROGRESS.search(line))
-        return own[-TAIL_BYTES:].splitlines()[-TAIL_LINES:]
+        lines = masked(own[-2 * TAIL_BYTES :])[-TAIL_BYTES:].splitlines()
+        last, cause = lines[-TAIL_LINES:], find_last_words(lines)
+        if cause and cause not in map(str.strip, last):  # A long stack trace follows it.
+            last[0] = cause
+        return last
 
     def _find_stray_child_pids(self) -> list[int]:
         """Return the processes that have the marker. Only Linux exposes their environment."""

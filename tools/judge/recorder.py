@@ -177,8 +177,13 @@ class HistoryRecorder:
         """Record the requests that have no wire event."""
         if not is_polling_request(request):
             self.active_at = self.now
+        if hasattr(request, "queue"):
+            self.history.named_queues.add(str(request.queue))
         match request:
+            case Basic.Consume():
+                self.history.requested_queues.add(str(request.queue))
             case Basic.Get():
+                self.history.requested_queues.add(str(request.queue))
                 self.consuming.add(str(request.queue))
             case Tx.Select():
                 self._uses_transactions = True
@@ -195,6 +200,7 @@ class HistoryRecorder:
             case Opened():
                 self.connections += 1
             case ConsumerStarted():
+                self.history.requested_queues.add(wire_event.queue)
                 self.consuming.add(wire_event.queue)
             case Delivered():
                 self._track_delivery(wire_event)

@@ -15,6 +15,7 @@ VERDICTS: dict[Verdict, tuple[str, str]] = {  # the words on the screen, and the
     "unknown": ("DESCONOCIDO", "warn"),
     "ungraded": ("SIN CALIFICAR", "warn"),
 }
+ALL_CHECKED_PASSED = "pasa todas las etapas que el juez pudo comprobar"
 
 
 class HistoryItem(TypedDict):
@@ -34,6 +35,36 @@ class FailureEvidence:
     output: list[str] = field(default_factory=list)  # the program's last lines
     page: str = ""  # path of the HTML page
     body: str = ""  # what the judge sent as that event, if the program did not take it
+
+
+@dataclass(frozen=True)
+class Conduct:
+    """What the judge saw a program do in one run. It shows what kind of program it is."""
+
+    connected: bool = False
+    published: bool = False
+    consumes: bool = False  # it asked for the messages of a queue that is no dead letter queue
+    reads_dead_letters: bool = False  # it asked only for those of dead letter queues
+    was_given_events: bool = False
+    has_worked: bool = False  # it did its task for some event
+    # It ended with an error, or the broker refused it, while it declared more than dead letters.
+    failed_to_declare: bool = False
+    exit_code: int | None = None  # of a program that exited by itself
+
+    @property
+    def is_other_program(self) -> bool:
+        return self.reads_dead_letters or (self.published and not self.consumes)
+
+    @property
+    def is_stuck(self) -> bool:
+        """Whether it failed so early that the way in which it was started may be the cause."""
+        has_failed = self.exit_code or self.was_given_events
+        return bool(has_failed) and not (self.has_worked or self.is_other_program)
+
+    @property
+    def progress(self) -> tuple[bool, ...]:
+        """A key that sorts runs by how far the program came."""
+        return self.has_worked, self.was_given_events, self.connected, not self.exit_code
 
 
 @dataclass(frozen=True)
@@ -67,6 +98,7 @@ class StageResult:
     warnings: list[str] = field(default_factory=list)
     undecided: bool = False  # the machine was too busy
     unchecked: str = ""  # why the judge cannot see what the stage is about
+    conduct: Conduct = Conduct()  # of a hand-in that failed
 
 
 @dataclass(frozen=True)
@@ -124,6 +156,8 @@ class ChallengeResult:
     stages: BuildResult | None = None  # for a consumer of `build` in a folder of submissions
     course: bool = False  # whether it was judged as a consumer of the course
     ignores_queue: bool = False  # whether it had its turn, and took nothing from loyalty_queue
+    warnings: list[str] = field(default_factory=list)
+    conduct: Conduct = Conduct()
 
     def as_json(self) -> dict[str, Any]:
         return (self.stages.as_json() if self.stages else {}) | {
@@ -139,6 +173,7 @@ class ChallengeResult:
             },
             "history": self.evidence.history,
             "hint": self.hint,
+            "warnings": self.warnings,
             "output": self.evidence.output,
             "page": self.evidence.page,
             "body": self.evidence.body,

@@ -2,20 +2,28 @@
 
 import math
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 
 from terminal import console
-from tools.judge import address, stage_rules, submission
+from tools.judge import address, guard, stage_rules, submission
 from tools.judge._course_stages import COURSE_STAGES
-from tools.judge._driver import collect_evidence, end_program_and_explain_error, open_harness
+from tools.judge._driver import (
+    collect_evidence,
+    end_program_and_explain_error,
+    observe_conduct,
+    open_harness,
+)
 from tools.judge.effects import EffectsFileReader, SizeLimitExceeded
+from tools.judge.hand_in import Launch
 from tools.judge.harness import Harness, ProgramEnded
 from tools.judge.hints import WHERE_EVENTS_GO, WRONG_EXCHANGE_MESSAGE, build_violation
-from tools.judge.results import BuildResult, StageFailure, StageResult, Violation
+from tools.judge.results import BuildResult, Conduct, StageFailure, StageResult, Violation
 from tools.judge.sandbox import SharedVhost
 from tools.judge.stages import (
     STAGES,
+    STEP_TIMEOUT_S,
     MachineBusy,
     Scenario,
     Stage,
@@ -25,6 +33,7 @@ from tools.judge.stages import (
 )
 
 MAX_RUNS = 2  # of a stage that a busy machine has left undecided
+FIRST_EVENT_STAGE = 3  # in which the program has to process an event
 
 
 def is_judged_as_course_consumer(file: Path | None, course: bool | None) -> bool:
@@ -52,35 +61,37 @@ class StageJudge:
     page_file: Path | None = None
     on_poll: Callable[[], None] = lambda: None  # may raise to abandon the check
     course: bool | None = None  # see is_judged_as_course_consumer()
-    origin: submission.Origin = submission.Origin.AUTHOR
+    launch: Launch | None = None  # of a hand-in; None if whoever runs the judge wrote the program
 
     def check_all_stages(
         self, on_stage: Callable[[int, StageResult], None] = lambda *_: None
     ) -> BuildResult:
         """Check the stages in order, up to the first that fails or is undecided.
 
-        `on_stage` gets the number and the result of each stage before that one."""
+        `on_stage` gets the number and the result of each stage that is run."""
         warnings: dict[str, None] = {}
         unchecked = []
         passed = 0
         for number in range(1, len(STAGES) + 1):
             result = self.check_stage(number)
             warnings |= dict.fromkeys(result.warnings)
+            on_stage(number, result)
             if result.failure or result.undecided:
                 break
             if result.unchecked:
                 unchecked.append(number)
             else:
                 passed += 1
-            on_stage(number, result)
         return BuildResult(
             passed, len(STAGES), result.failure, [*warnings], result.undecided, unchecked
         )
 
     def check_stage(self, number: int, max_idle_s: float = math.inf) -> StageResult:
         """Check one stage. `max_idle_s` gives a quicker answer, which may be unfair."""
-        if self.file and (reason := submission.explain_why_cannot_run(self.file)):
-            return StageResult(StageFailure(number, "cannot run", reason))
+        if self.file and not self.launch:  # A hand-in has been looked at, and it gets a guard.
+            reason = submission.explain_why_cannot_run(self.file)
+            if reason := reason or address.explain_hard_coded_address(self.file):
+                return StageResult(StageFailure(number, "cannot run", reason))
         for _ in range(MAX_RUNS):
             result = self._run_stage_once(number, max_idle_s)
             if not result.undecided:
@@ -89,8 +100,9 @@ class StageJudge:
 
     def _run_stage_once(self, number: int, max_idle_s: float) -> StageResult:
         sandbox = SharedVhost(self.url)
+        is_guarded = bool(self.launch) and guard.is_guarded(self.command, self.file)
         with open_harness(
-            sandbox, EffectsFileReader, self.command, self.file, self.origin
+            sandbox, EffectsFileReader, self.command, self.file, self.launch, is_guarded=is_guarded
         ) as harness:
             harness.history.is_of_course = is_judged_as_course_consumer(self.file, self.course)
             harness.prepare_sandbox()
@@ -102,16 +114,18 @@ class StageJudge:
                 return StageResult(undecided=True)
             except StageNotCheckable as reason:
                 return StageResult(unchecked=str(reason))
-            if refused := harness.explain_refused_connection():
-                return StageResult(StageFailure(number, "cannot run", refused))
+            refused = harness.explain_refused_connection()
+            is_failed_hand_in = self.launch and (broken or refused)
+            conduct = _observe_to_the_end(scenario, number) if is_failed_hand_in else Conduct()
+            if refused:
+                return StageResult(StageFailure(number, "cannot run", refused), conduct=conduct)
             if not broken and number == len(STAGES):
                 harness.on_poll = self.on_poll
                 probe_reconnection(scenario)
             harness.ping_broker()  # no result counts if the broker has failed meanwhile
             warnings = [*dict.fromkeys(stage_rules.collect_warnings(harness.history))]
-            return StageResult(
-                self._explain_failure(harness, number, broken) if broken else None, warnings
-            )
+            failure = self._explain_failure(harness, number, broken) if broken else None
+            return StageResult(failure, warnings + harness.list_warnings(), conduct=conduct)
 
     def _run_scenario(self, scenario: Scenario, number: int) -> Violation | None:
         """Run the stage while its rules are checked. Raises MachineBusy."""
@@ -172,6 +186,16 @@ class StageJudge:
         elif not harness.proxy.accepted and "AMQPConnectionError" in harness.program.output_tail:
             reason += f", porque no buscó el broker del juez: {address.URL_ADVICE}"
         return StageFailure(number, broken.rule, reason, evidence)
+
+
+def _observe_to_the_end(scenario: Scenario, number: int) -> Conduct:
+    """Let a program that has broken a rule finish its start, which shows whether it consumes."""
+    harness = scenario.harness
+    harness.on_poll = lambda: None
+    if harness.proxy.accepted and not harness.history.requested_queues:
+        with suppress(ProgramEnded, SizeLimitExceeded):
+            harness.wait(lambda: harness.history.requested_queues, STEP_TIMEOUT_S)
+    return observe_conduct(harness, has_worked=number > FIRST_EVENT_STAGE)
 
 
 def _explain_wrong_exchange(harness: Harness, broken: Violation) -> Violation:

@@ -1,4 +1,4 @@
-"""The files that have moved. A stored lesson may quote an earlier path, and a hand-in have it."""
+"""The files that have moved. A stored lesson may quote an earlier path."""
 
 MOVED = {
     "common/_batch.py": "common/consuming/batch.py",
@@ -41,4 +41,3 @@ MOVED = {
     "ecomarket/smtplib_host.py": "ecomarket/mail/__init__.py",
     "ecomarket/web/_bad_json.py": "ecomarket/web/_json_body.py",
 }
-EARLIER_PACKAGES = "dead_letter_admin", "kit_compat", "queue_admin"

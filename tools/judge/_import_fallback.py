@@ -1,0 +1,35 @@
+"""Find the modules that a hand-in's Python finds nowhere else. Standard library only.
+
+isolation.py copies this file into that Python, which calls install() when it starts. On sys.path,
+the kit's packages would win over a student's that has no __init__.py.
+"""
+
+import os
+import sys
+from importlib.machinery import ModuleSpec, PathFinder
+
+# Python looks for these by itself, and goes on without them.
+NEVER_FOUND = {*sys.stdlib_module_names, "sitecustomize", "usercustomize"}
+
+
+class FallbackFinder:
+    """Looks in the hand-in's folders, and then in the kit.
+
+    The kit also has what a student's package of the same name lacks, so a lone
+    ecomarket/__init__.py replaces only that file.
+    """
+
+    def __init__(self, folders: list[str], kit: str) -> None:
+        self._folders = folders
+        self._kit = kit
+
+    def find_spec(self, name: str, path: object = None, target: object = None) -> ModuleSpec | None:
+        if name in NEVER_FOUND:
+            return None
+        packages = name.split(".")[:-1]
+        folders = [*([] if packages else self._folders), os.path.join(self._kit, *packages)]
+        return next(filter(None, (PathFinder.find_spec(name, [each]) for each in folders)), None)
+
+
+def install(folders: list[str], kit: str) -> None:
+    sys.meta_path.append(FallbackFinder(folders, kit))

@@ -1,0 +1,287 @@
+"""Find the programs that a class has handed in, and choose how each is judged.
+
+The source says only whether a file is worth running. What the program then does decides whether it
+is marked (batch.py), and whether it has a row of its own (rows.py).
+"""
+
+import filecmp
+import hashlib
+import os
+import re
+from collections.abc import Iterator
+from contextlib import suppress
+from functools import cache
+from pathlib import Path
+from typing import NamedTuple
+
+from terminal.config import ROOT
+from terminal.namesakes import PACKAGES
+from tools.judge import hand_in, submission
+from tools.judge._modules import find_imports
+
+CHALLENGE_IN_NAME = re.compile(r"(?<![^\W\d_])reto[ _-]*0?([1-7])(?![0-9])", re.IGNORECASE)
+KIT_CODE = {*PACKAGES, "tools", "tests", "benchmarks"}  # in a copy of any version of the kit
+OTHER_LANGUAGES = ".go", ".cs", ".ts", ".rb", ".php", ".kt", ".rs", ".c", ".cpp"
+# Files that accompany a program, and the tables of earlier runs. They get no row.
+SUPPORT_FILE = re.compile(
+    r".*\.(csv|csv\.orig\d*|jar|class|pyc|db|db-wal|db-shm)"
+    r"|desktop\.ini|requirements\.txt|package(-lock)?\.json|pyvenv\.cfg",
+    re.IGNORECASE,
+)
+OTHER_REASON = "el juez no ve ahí un consumidor ni un reto"
+OTHER_LANGUAGE_REASON = "no es un programa de Python, Node o Java: califícalo solo, con --command"
+NO_CHALLENGE_REASON = (
+    "su nombre no dice qué reto es: llámalo reto1_… o elige el reto con --challenge"
+)
+CLOSED_FOLDER_REASON = (
+    "es un enlace, o una carpeta que no se puede leer: pon en su lugar una copia de la entrega"
+)
+UNCHANGED_REASON = "es el programa de partida, sin cambios"
+# The _hash_source() of retos/reto1_muerte.py to reto7_todo.py. The digests are stored because a
+# student may have edited those files, or added others to retos/.
+STARTER_DIGESTS = {
+    "f419522ce16d8c59",
+    "c263c07df4a9904d",
+    "f60a373109b1415d",
+    "024dedaa222e4207",
+    "9b400aa2c4608841",
+    "5065a65703a9a9e2",
+    "bd8ac98228d6be8d",
+}
+
+
+class GradingJob(NamedTuple):
+    """One program to grade in one challenge, or a file or a folder that is not run."""
+
+    file: Path
+    number: int  # 0 if the challenge is unknown, or if the program is checked by stages
+    skip_reason: str  # why the program is not run; empty if it is
+    course: bool = False  # whether it is judged as a consumer of the course
+    hand_in: Path | None = None  # the student's folder, or None for a loose file
+    shared_row: Path | None = None  # the folder whose row names it, unless it gets its own
+    is_imported: bool = False  # whether another file imports it
+    calls_consume: bool = False  # whether its own source, without its modules, is a consumer's
+
+    @property
+    def is_named_challenge(self) -> bool:
+        return bool(parse_challenge_number(self.file.name)) and _is_code(self.file)
+
+
+class _Source(NamedTuple):
+    """What a file's own source shows."""
+
+    imports: set[Path]
+    consumes: bool
+    names_effects: bool
+    is_for_judge: bool
+
+
+def find_jobs(
+    folder: Path, challenges: list[int] | None, course: bool | None = None
+) -> list[GradingJob]:
+    """Return the jobs for all that the folder has. Those that may share a row are adjacent.
+
+    `challenges` and `course` are the user's choices.
+    """
+    jobs = _JobFinder(folder, challenges, course).find_in_class(folder)
+    return sorted(jobs, key=lambda job: job.shared_row or job.file)
+
+
+class _JobFinder:
+    def __init__(self, top: Path, challenges: list[int] | None, course: bool | None) -> None:
+        self._top = top
+        self._challenges = challenges
+        self._course = course
+        self._read = cache(_read_source)
+        self._imported: set[Path] = set()
+
+    def find_in_class(self, folder: Path) -> Iterator[GradingJob]:
+        """Yield the jobs of the loose files, and then those of each student's folder."""
+        entries = _list_entries(folder)
+        subfolders = [*filter(_can_enter, entries)]
+        for job in self._find_in_files(sorted({*entries} - {*subfolders}), folder, student=None):
+            # Each loose file may be all that somebody has handed in, except what seems to be data.
+            is_data = job.skip_reason == OTHER_REASON
+            yield job._replace(shared_row=folder if is_data else None)
+        for subfolder in subfolders:
+            if CHALLENGE_IN_NAME.fullmatch(subfolder.name):
+                yield from self.find_in_class(subfolder)
+            elif not _is_kit_code(subfolder):
+                yield from self._find_for_student(subfolder)
+
+    def _find_for_student(self, folder: Path) -> list[GradingJob]:
+        """Return at least one job, unless the folder is a part of another's work, or a tool's."""
+        files = [*_walk(folder)]
+        jobs = [*self._find_in_files(files, folder, student=folder)]
+        has_work = any(job.skip_reason != OTHER_REASON for job in jobs)
+        if not has_work and hand_in.is_virtual_environment(folder):
+            return []
+        if jobs or self._imported.intersection(files) or _is_of_kit_copy(folder, folder.parent):
+            return jobs
+        return [GradingJob(folder, 0, OTHER_REASON)]
+
+    def _find_in_files(
+        self, files: list[Path], root: Path, student: Path | None
+    ) -> Iterator[GradingJob]:
+        modules = {file: self._list_modules(file, root, student) for file in files}
+        self._imported |= {
+            module
+            for file in files
+            for module in modules[file]
+            if file not in modules.get(module, ())  # Of two that import each other, either may run.
+        }
+        for file in files:
+            is_imported = file in self._imported
+            own = self._read(file, root)
+            consumes = own.consumes or (own.names_effects and not is_imported)
+            job = GradingJob(file, 0, "", False, student, student, is_imported, consumes)
+            sources = [self._read(module, root) for module in modules[file]]
+            may_consume = any(source.consumes or source.names_effects for source in sources)
+            if may_consume or job.is_named_challenge or not is_imported:
+                yield from self._choose_judging(job, root, sources)
+
+    def _list_modules(self, file: Path, root: Path, student: Path | None) -> set[Path]:
+        """Return the file and all that it imports."""
+        classmates = () if student else [root / name for name in hand_in.NEVER_HIDE_THE_KIT]
+        modules = [file]
+        for module in modules:
+            modules += self._read(module, root).imports.difference(modules, classmates)
+        return set(modules)
+
+    def _choose_judging(
+        self, job: GradingJob, root: Path, sources: list[_Source]
+    ) -> list[GradingJob]:
+        """Return a job for each challenge, one for the stages, or one that says why not."""
+        file = job.file
+        number = parse_challenge_number(str(file.relative_to(self._top))) or 0
+        numbers = self._challenges or [number]
+        if not os.path.isfile(file):
+            return [job._replace(number=number, skip_reason=CLOSED_FOLDER_REASON)]
+        is_of_kit_copy = _is_of_kit_copy(file, self._top)
+        if is_of_kit_copy and not job.is_named_challenge:
+            numbers = [0]  # The kit's scripts solve no challenge.
+        if not any(numbers) and _is_same_as_kits(file, self._top):
+            return [] if is_of_kit_copy else [_skip(job, UNCHANGED_REASON)]
+        job = job._replace(skip_reason=submission.explain_why_cannot_run(file))
+        if not file.name.lower().endswith(submission.SOURCE_SUFFIXES):
+            return [_skip(job._replace(number=number), _explain_other_file(job))]
+        names_effects = any(source.names_effects for source in sources)
+        if self._read(file, root).names_effects or (names_effects and not any(numbers)):
+            return [job]
+        if _hash_source(submission.read_source(file)) in STARTER_DIGESTS:
+            return [_skip(job._replace(number=each), UNCHANGED_REASON) for each in numbers]
+        if any(numbers):
+            return [job._replace(number=each) for each in numbers]
+        return [self._choose_course_judging(job, sources)]
+
+    def _choose_course_judging(self, job: GradingJob, sources: list[_Source]) -> GradingJob:
+        is_python = job.file.name.lower().endswith(submission.PYTHON_SUFFIXES)
+        if not (any(source.consumes for source in sources) or (self._course and is_python)):
+            reason = OTHER_REASON if job.hand_in else NO_CHALLENGE_REASON
+            return _skip(job, job.skip_reason or reason)
+        course = self._course
+        if course is None:
+            is_for_judge = any(source.is_for_judge for source in sources)
+            course = not is_for_judge or submission.is_workshop_consumer(job.file)
+        return job._replace(course=True) if course else _skip(job, NO_CHALLENGE_REASON)
+
+
+def _skip(job: GradingJob, reason: str) -> GradingJob:
+    return job._replace(skip_reason=reason)
+
+
+def _read_source(file: Path, root: Path) -> _Source:
+    text = submission.read_source(file, OTHER_LANGUAGES)
+    return _Source(
+        find_imports(file, text, root),
+        bool(submission.CONSUMES.search(text)),
+        "EFFECTS_FILE" in text,
+        bool(submission.WRITTEN_FOR_JUDGE.search(text)),
+    )
+
+
+def _explain_other_file(job: GradingJob) -> str:
+    """Say why a file that is no source in Python, Node or Java is not run."""
+    if job.hand_in:  # There, a document is the report, and an archive may be the program.
+        if job.calls_consume or job.is_named_challenge:
+            return OTHER_LANGUAGE_REASON
+        is_document = job.skip_reason == submission.DOCUMENT_MESSAGE
+        return OTHER_REASON if is_document else job.skip_reason or OTHER_REASON
+    is_program = _is_code(job.file) or parse_challenge_number(job.file.name)
+    return job.skip_reason or (OTHER_LANGUAGE_REASON if is_program else OTHER_REASON)
+
+
+def _is_code(file: Path) -> bool:
+    return file.name.lower().endswith((*submission.SOURCE_SUFFIXES, *OTHER_LANGUAGES))
+
+
+# ---------------------------------------------------------------- the folders
+
+
+def _walk(folder: Path) -> Iterator[Path]:
+    """Yield the files in and below a student's folder, and each folder that cannot be entered."""
+    for entry in _list_entries(folder):
+        if not _can_enter(entry):
+            if not (os.path.islink(entry) and entry.name == "lib64"):  # «venv .» links it to lib.
+                yield entry
+        elif _is_kit_code(entry):
+            yield from (file for file in _walk(entry) if parse_challenge_number(file.name))
+        elif not hand_in.is_virtual_environment(entry):
+            yield from _walk(entry)
+
+
+def _list_entries(folder: Path) -> list[Path]:
+    """Leave out what a tool has created, such as .venv, __pycache__ and ._reto1.py."""
+    names = set(os.listdir(folder)) - hand_in.MADE_BY_TOOLS - submission.DEPENDENCY_FOLDERS
+    paths = (folder / name for name in sorted(names) if name[0] != ".")
+    return [
+        path
+        for path in paths
+        if not (SUPPORT_FILE.fullmatch(path.name) and os.path.isfile(path))
+        and not (os.path.islink(path) and hand_in.is_virtual_environment(path))
+    ]
+
+
+def _can_enter(folder: Path) -> bool:
+    """Return whether the folder can be read and is no link, which may lead anywhere."""
+    try:
+        os.listdir(os.path.join(folder, "."))  # With the dot, this also needs the permission x.
+    except OSError:
+        return False
+    return not folder.is_symlink()
+
+
+# ---------------------------------------------------------------- what the kit has brought
+
+
+def _is_kit_code(folder: Path) -> bool:
+    return folder.name in KIT_CODE and hand_in.has_kit(folder.parent)
+
+
+def _is_of_kit_copy(path: Path, top: Path) -> bool:
+    """Return whether the path is in a copy of the kit, and this kit has it too."""
+    return any(
+        os.path.exists(ROOT / path.relative_to(folder)) and os.path.isfile(folder / "kit.py")
+        for folder in hand_in.list_folders(path, top)
+    )
+
+
+def _is_same_as_kits(file: Path, top: Path) -> bool:
+    originals = (ROOT / file.relative_to(folder) for folder in hand_in.list_folders(file, top))
+    with suppress(OSError):
+        return any(path.is_file() and filecmp.cmp(file, path, shallow=False) for path in originals)
+    return False
+
+
+def _hash_source(program: str) -> str:
+    """Return a digest that ignores whitespace."""
+    return hashlib.sha256(" ".join(program.split()).encode(errors="replace")).hexdigest()[:16]
+
+
+def parse_challenge_number(path: str) -> int | None:
+    """Return the last challenge that the path names.
+
+    For example, reto1_ana.py, «Reto 1 - Ana.py» and reto-01/ana.py all name challenge 1.
+    """
+    numbers = CHALLENGE_IN_NAME.findall(path)
+    return int(numbers[-1]) if numbers else None
