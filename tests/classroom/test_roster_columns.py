@@ -153,7 +153,9 @@ def in_every_order(header, row):
     [
         ("Nombre (nombre original);Nombre;Apellido;Duración", "iPhone de Ana;Ana;López;5"),
         ("Nombre (nombre original);Nombre;Apellido;Duración", "iPad (Ana López);Ana;López;5"),
-        ("Nombre (nombre original);Nombre;Apellido", "Ana;Ana;López"),
+        ("Nombre (nombre original);Nombre;Apellido", "iPhone de Martina;Martina;Martín"),
+        ("Nombre (nombre original);Nombre;Apellido", "iPhone de Ana;Ana;Ho"),
+        ("Nombre (nombre original);Nombre;Apellido", "iPhone de Ana;Ana;de la Cruz"),
         ("Nombre completo;Nombre;Apellidos", "Leo Paz;Ana;Gil"),
         ("Alumno;Nombre;Apellido 1;Apellido 2", "Ana Paz;Ana;Gil;Mora"),
         ("Nombre;First name;Apellidos", "Ana;Leo;Gil"),
@@ -162,7 +164,7 @@ def in_every_order(header, row):
 )
 def test_name_columns_that_disagree_are_refused_in_any_order(tmp_path, header, row):
     for lines in in_every_order(header, row):
-        with pytest.raises(InvalidRoster, match=r"^La línea 2 .* no dice qué es el nombre"):
+        with pytest.raises(InvalidRoster, match=r"^La línea 2 .* que no coinciden: corrige"):
             names_in(tmp_path, *lines)
 
 
@@ -173,6 +175,12 @@ def test_name_columns_that_disagree_are_refused_in_any_order(tmp_path, header, r
         ("Alumno;Nombre;Apellidos", "Ana Gil;Ana María;Gil Mora", "Ana Gil"),
         ("Alumno;Nombre;Apellidos", "Ana Muñoz Mora;ANA;MUNOZ", "Ana Muñoz Mora"),
         ("Alumno;Nombre;Apellidos", "Ana Gil;-;-", "Ana Gil"),
+        ("Alumno;Nombre;Apellidos", "Priya;Priya;Sin apellido", "Priya"),
+        ("Alumno;Nombre;Apellidos", "Ana O'Brien;ANA;OBRIEN", "Ana O'Brien"),
+        ("Alumno;Nombre;Apellidos", "Ana de la Cruz;ANA;DELACRUZ", "Ana de la Cruz"),
+        ("Alumno;Nombre;Apellidos", "Jan Weiß;JAN;WEISS", "Jan Weiß"),
+        ("Alumno;Nombre;Apellidos", "Jan Müller;Jan;Mueller", "Jan Müller"),
+        ("Alumno;Nombre;Apellidos", "Иван Петров;Иван;ПЕТРОВ", "Иван Петров"),
         ("Alumno;Nombre;Apellidos", "王伟;伟;王", "王伟"),
         ("Alumno;Nombre;Apellidos", "Francisco Gil;Paco;Gil", "Francisco Gil"),
         ("Alumno;Nombre;Segundo apellido", "Ana Gil;Ana;Mora", "Ana Gil"),
@@ -182,3 +190,9 @@ def test_name_columns_that_disagree_are_refused_in_any_order(tmp_path, header, r
 def test_name_columns_that_agree_are_read_in_any_order(tmp_path, header, row, name):
     for lines in in_every_order(header, row):
         assert names_in(tmp_path, *lines) == [name]
+
+
+def test_a_device_in_a_meetings_report_is_skipped_although_its_columns_disagree(tmp_path):
+    header = "Nombre (nombre original),Nombre,Apellido,Duración"
+    lines = "Ana López,Ana,López,5", "Galaxy S21,Ana,López,5"
+    assert names_in(tmp_path, header, *lines) == ["Ana López"]
