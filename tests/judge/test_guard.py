@@ -145,6 +145,23 @@ def test_a_port_with_tls_is_refused(run, teachers_port, monkeypatch, name, text)
     assert f"127.0.0.1:{teachers_port}" in its_guard.explain_refusal(), said
 
 
+def test_a_whole_url_in_place_of_a_host_is_not_led_and_shows_no_password(run, teachers_port):
+    its_guard, _ = run(
+        {"ana.py": f"import socket; socket.getaddrinfo({FIXED_URL!r}, PORT)"}, teachers_port
+    )
+    refusal = its_guard.explain_refusal()
+    assert "URLParameters" in refusal and "luna" not in refusal
+    assert not its_guard.warn_of_fixed_address()
+
+
+def test_a_wrong_setting_stops_grade_instead_of_its_guard(teachers_port, tmp_path, monkeypatch):
+    monkeypatch.setenv("QUEUE_TYPE", "quorun")
+    monkeypatch.setattr(brokers, "open_broker", lambda *_: pytest.fail("it starts a broker"))
+    write(tmp_path, {"reto1.py": CONNECT})
+    with pytest.raises(config.ConfigError, match="QUEUE_TYPE"):
+        grade.main(tmp_path, None, None, 1, yes=True)
+
+
 def test_any_other_port_is_left_alone(run, teachers_port):
     with socket.create_server(("127.0.0.1", 0)) as service:
         its_guard, said = run({"ana.py": CONNECT}, str(service.getsockname()[1]))
@@ -164,9 +181,11 @@ def test_a_fixed_address_with_its_login_and_vhost_is_graded_with_a_warning(
 
 
 @pytest.mark.any_broker
-def test_a_password_that_the_program_prints_is_not_shown(table_of):
-    row = table_of({"reto1.py": f"exit('No conecto con {FIXED_URL}')"})["reto1.py"]
-    assert "No conecto con amqp://ana@" in row["frase"] and "luna" not in row["frase"]
+def test_the_quoted_output_has_no_password_and_is_otherwise_whole(shared_node, tmp_path):
+    event = '{"id":"e1","email":"ana@eco.example"}'
+    program = f"print({event!r}, {FIXED_URL!r})\nPlainCredentials('ana', 'luna-7')"
+    output = judged(shared_node, program, 1, tmp_path).evidence.output
+    assert output[0] == f"{event} amqp://ana@127.0.0.1:PORT/tienda" and "luna" not in repr(output)
 
 
 # ---------------------------------------------------------------- Node, Java and other commands
@@ -224,12 +243,14 @@ def test_java_in_a_folder_is_not_run_beside_a_running_broker_even_with_yes(
 
 @pytest.mark.any_broker
 @pytest.mark.skipif(not shutil.which("java"), reason="no Java on this machine")
+@pytest.mark.parametrize("variable", ["EFFECTS_FILE", "STATE_DIR"])
 def test_without_a_running_broker_java_is_run_and_its_fixed_address_gets_no_mark(
-    table_of, only_the_settings_name_brokers, monkeypatch
+    table_of, only_the_settings_name_brokers, monkeypatch, variable
 ):
     port = str(free_port())
     monkeypatch.setenv("RABBITMQ_URL", f"amqp://127.0.0.1:{port}")
-    row = table_of({"Ana.java": JAVA.replace("PORT", port)})["Ana.java"]
+    text = JAVA.replace("PORT", port).replace("EFFECTS_FILE", variable)
+    row = table_of({"reto1.java": text})["reto1.java"]
     assert row["veredicto"] == "SIN CALIFICAR"
     assert "setUri()" in row["frase"] and "java.net.ConnectException" in row["frase"]
 

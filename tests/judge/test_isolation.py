@@ -74,6 +74,12 @@ def test_documents_take_the_place_of_nothing_that_is_larger(tmp_path, monkeypatc
     assert copied >= set(own) and set() < too_large < set(documents)
 
 
+def test_screenshots_do_not_take_their_folders_modules_out_of_the_copy(tmp_path, monkeypatch):
+    monkeypatch.setattr(hand_in, "MAX_BYTES", 100)
+    write(tmp_path, dict.fromkeys(("ana.py", "app/ajustes.py", "app/1.png", "app/2.png"), "x" * 30))
+    assert choose(tmp_path / "ana.py")[1] == {"app/2.png"}
+
+
 def test_a_program_sees_neither_the_teachers_variables_nor_the_kit_itself(run, monkeypatch):
     monkeypatch.setenv("TOKEN", "luna-7")
     text = "import os\nfrom terminal import config\nprint(config.ROOT.name, config.dotenv())\n"

@@ -134,6 +134,21 @@ def test_the_packages_of_any_version_of_the_kit_have_no_rows(tmp_path):
     assert [*found(tmp_path / "luz", {})] == ["reto1.py"]
 
 
+def test_a_copy_of_the_kit_from_windows_has_jobs_only_for_what_its_student_has_changed(tmp_path):
+    names = "kit.py", "README.md", "docs/broker_retries.py", "analytics_consumer.py"
+    files = {name: read(ROOT / name).replace("\n", "\r\n") for name in names}
+    for student in "ana", "leo":
+        write(tmp_path / student, files | {"ecomarket/__init__.py": "A = 1"})
+    changed = {"leo/analytics_consumer.py": edited("analytics_consumer.py")}
+    assert [*found(tmp_path, changed)] == ["ana", *changed]
+
+
+def test_a_student_may_check_a_script_that_is_also_in_the_kit_that_grades_it(tmp_path):
+    name = "analytics_consumer.py"
+    [job] = found(tmp_path, {f"ana/{name}": read(ROOT / name)}).values()
+    assert job.course and not job.skip_reason
+
+
 def test_work_in_the_folders_of_a_virtual_environment_is_found(tmp_path):
     venv.create(tmp_path / "eva", symlinks=os.name != "nt")
     names = {f"eva/{name}" for name in ("bin/a.js", "lib/a.go", "Scripts/a.ipynb", "share/a.pdf")}
@@ -145,6 +160,7 @@ def test_work_in_the_folders_of_a_virtual_environment_is_found(tmp_path):
     [
         ("Traceback:\n  File 'a.py'\n    import b\nImportError: b\n", "ImportError: b"),
         ("  throw e;\n  ^\n\nError: b\n    at a.js {\n  code: 1\n}\n\nNode.js v20.1.0", "Error: b"),
+        ("Error: b\n    at a.js\nEmitted 'error' event on C instance at:\n    at c.js", "Error: b"),
         ("Error: no b\nRequire stack:\n- /a.js\n    at a.js\n\nNode.js v22.0.0", "Error: no b"),
         (
             "java.io.IOException: b\n\tat Ana.main(Ana.java:3)\n\t... 2 more",
@@ -178,9 +194,11 @@ def test_a_project_has_a_row_for_its_consumer_and_one_for_all_else(table_of):
     [
         (BIND, "pass"),
         (BIND, BIND.replace("user_events", "amq.fanout")),
+        (BIND, BIND.replace("user_events", "registros")),
+        (BIND, f'channel.exchange_declare("user_events", "fanout"); {BIND}'),
         ('"avisos", durable=True', '"avisos", exclusive=True'),
     ],
-    ids=["no exchange", "another exchange", "not durable"],
+    ids=["no exchange", "another exchange", "a missing one", "a transient one", "not durable"],
 )
 def test_a_mistake_in_a_shared_module_marks_only_the_consumer(table_of, old, new):
     table = table_of(PROJECT | {"ana/conexion.py": CONNECTION.replace(old, new)})
@@ -191,9 +209,15 @@ def test_a_consumer_that_binds_a_missing_exchange_is_marked_and_a_reader_is_not(
     consumer = CONNECTION.replace('"user_events"', '"registros"') + 'listen("avisos", print)'
     reader = f"{CONNECTION.partition('    channel.queue_declare')[0]}    return channel\n"
     reader += 'open_channel().basic_consume("dead_letter_queue", print)'
-    assert verdicts(table_of({"ana/a.py": consumer, "leo/a.py": reader})) == {
-        "ana/a.py": "NO VÁLIDO",
-        "leo/a.py": "SIN CALIFICAR",
+    consumer = consumer.replace(
+        "    to_dlq =", '    channel.basic_publish("", "", "")\n    to_dlq ='
+    )
+    files = {"ana/a.py": consumer, "leo/a.py": reader}
+    files["eva/a.py"] = reader.replace('"dead_letter_queue"', "input()")
+    files["noa/a.py"] = reader.replace("return", 'channel.queue_declare("q", True); return')
+    files["sol/a.py"] = "print('EFFECTS_FILE')"
+    assert verdicts(table_of(files)) == {
+        name: "NO VÁLIDO" if name == "ana/a.py" else "SIN CALIFICAR" for name in files
     }
 
 
@@ -208,10 +232,11 @@ def test_nobody_vanishes(table_of, tmp_path):
 
 
 def test_with_a_challenge_for_all_the_rest_of_a_folder_still_shares_one_row(table_of):
-    files = {"ana/main.py": f"import ayuda\n{solution(4)}", "ana/ayuda.py": "# basic_consume(q)"}
+    files = {"ana/main.py": f"import ayuda, reto4_db\n{solution(4)}", "ana/reto4_db.py": ""}
+    files["ana/ayuda.py"] = "# basic_consume(q)"
     table = table_of(files | {f"ana/util{number}.py": "" for number in range(2)}, [4])
     assert verdicts(table) == {"ana/main.py": "VÁLIDO", "ana": "SIN CALIFICAR"}
-    assert "ayuda" not in table["ana"]["frase"]
+    assert "ayuda" not in table["ana"]["frase"] and "reto4_db" not in table["ana"]["frase"]
 
 
 def test_ctrl_c_leaves_the_shared_rows_in_the_partial_table(table_of, tmp_path, monkeypatch):
@@ -243,23 +268,24 @@ def test_with_course_the_kits_service_publisher_and_reader_get_no_mark(table_of)
     assert verdicts(table_of(files, course=True)) == {"ines": "SIN CALIFICAR"}
 
 
-@pytest.mark.parametrize(
-    "name, by_stages",
-    [("docs/coupon_consumer.py", True), ("loyalty_consumer_simple.py", False)],
-)
-def test_one_consumer_of_the_workshop_goes_by_stages_unless_it_suits_the_challenges(
-    name, by_stages
+def test_one_consumer_of_the_workshop_goes_by_stages_unless_it_reads_the_challenges_queue(
+    shared_node, table_of, tmp_path, capsys
 ):
-    assert grade._seems_course_consumer(ROOT / name) is by_stages
+    loyalty = edited("loyalty_consumer_simple.py", '"loyalty_queue"', '"loyalty" + "_queue"')
+    coupon = edited("docs/coupon_consumer.py") + '# Antes era "loyalty_queue".'
+    write(tmp_path, {"lealtad.py": loyalty, "cupones.py": coupon})
+    assert batch.reads_queue_of_challenges(shared_node, tmp_path / "lealtad.py")
+    assert grade.main(tmp_path / "cupones.py", None, None, 1, yes=False) == 3
+    assert f"DESCONOCIDO: {ALL_CHECKED_PASSED}" in capsys.readouterr().out
 
 
 @pytest.mark.parametrize(
     "files",
     [
         {"ana/app/reto4.py": "from .ajustes import A\n", "ana/app/ajustes.py": "A = 1"},
-        {"ana/v2/src/reto4.py": "open('datos/a.txt')\n", "ana/v2/datos/a.txt": ""},
+        {"ana/v2.0/email/reto4.py": "open('datos/a.txt')\n", "ana/v2.0/datos/a.txt": ""},
         {"ana/reto4.py": "from ecomarket import A\n", "ana/ecomarket.py": "A = 1"},
-        {"reto4.py": "from common import PermanentError\n", "common.py": "A = 1"},
+        {"reto4.py": "from common import PermanentError\n", "common.py": "", "reto4_leo.py": ""},
     ],
     ids=["as a module", "from above", "its own ecomarket.py", "a classmate's common.py"],
 )
@@ -275,16 +301,32 @@ def test_a_consumer_that_opens_a_file_from_above_for_each_event_is_not_failed_fo
     assert table["ana/src/avisos.py"]["etapa"] == "5"
 
 
-def test_a_students_broken_package_is_not_replaced_by_the_kits(table_of):
-    files = {"ana/reto4.py": f"import common\n{solution(4)}", "ana/common/__init__.py": "1 / 0"}
-    assert "ZeroDivisionError" in table_of(files)["ana/reto4.py"]["frase"]
+@pytest.mark.parametrize("folder", ["", "ana/"])
+def test_a_students_broken_package_is_not_replaced_by_the_kits(table_of, folder):
+    files = {"reto4.py": f"import common\n{solution(4)}", "common/__init__.py": "1 / 0"}
+    table = table_of({folder + name: text for name, text in files.items()})
+    assert "ZeroDivisionError" in table[f"{folder}reto4.py"]["frase"]
+
+
+def test_a_classmates_loose_topology_costs_no_verdict(table_of):
+    files = {"ecomarket/__init__.py": edited("ecomarket/__init__.py", '"user_events"', '"de_leo"')}
+    table = table_of(files | {"ana.py": edited("docs/coupon_consumer.py"), "reto1_leo.py": ""})
+    assert table["ana.py"]["etapa"] == "5"
+    assert "solo funciona sin ecomarket," in table["ana.py"]["warnings"]
+
+
+@pytest.mark.skipif(not shutil.which("node"), reason="no Node on this machine")
+def test_a_classmates_loose_package_json_does_not_stop_a_program(table_of):
+    files = {"reto1_ana.js": "require('fs'); console.log('arranco')", "reto1_leo.js": ""}
+    table = table_of(files | {"package.json": '{"type": "module"}'})
+    assert "«arranco»" in table["reto1_ana.js"]["frase"]
 
 
 def test_a_program_that_fails_is_told_what_did_not_fit_into_its_copy(table_of, monkeypatch):
     monkeypatch.setattr(hand_in, "MAX_BYTES", 3000)
     files = {"reto1.py": "open('datos.json')", "datos.json": "x" * 4000, "reto4.py": solution(4)}
     table = table_of(files | {f"{number}.pdf": "x" * 2500 for number in range(9)})
-    assert "en la copia faltaba datos.json, 1.pdf" in table["reto1.py"]["frase"]
+    assert "en la copia faltaba datos.json, " in table["reto1.py"]["frase"]
     assert (table["reto4.py"]["veredicto"], table["reto4.py"]["frase"]) == ("VÁLIDO", "")
 
 

@@ -57,6 +57,7 @@ def main(
         cli.wrong_usage("un consumidor del curso va por etapas: quita --course o --challenge")
     if course and command:
         cli.wrong_usage("--course va con un archivo: con un comando, usa build --course --program")
+    guard.list_teachers_urls()  # A wrong setting ends the command here, and not in each row.
     seed = random.randrange(10_000) if seed is None else seed
     if file and file.is_dir():
         if command is not None:
@@ -95,17 +96,21 @@ def _grade_program(
     """Grade one program in each of the challenges, all on one broker."""
     named = jobs.parse_challenge_number(file.name) if file else None
     is_guessed = bool(file) and course is None and not (challenges or named)
-    if file and (course or (is_guessed and _seems_course_consumer(file))):
-        return _grade_by_stages(file, _explain_why_not_run(file, command, yes), seed, yes)
+    is_of_course = file and (course or (is_guessed and submission.is_course_consumer(file)))
     numbers = challenges or ([named] if named else DEFAULT_CHALLENGES)
-    if file and submission.is_for_build_command(file):
+    if file and not is_of_course and submission.is_for_build_command(file):
         problem = f"este consumidor va por etapas: python kit.py build {file}"
     else:
         problem = _explain_why_not_run(file, command, yes)
-    if not problem:
-        console.print_line(f"{BY_CHALLENGES} {TRY_COURSE}" if is_guessed else BY_CHALLENGES)
     results = []
-    with brokers.open_broker(yes, () if problem else numbers) as broker:
+    # The stages need the same broker as challenge 1, which does not kill it.
+    with brokers.open_broker(yes, () if problem else [1] if is_of_course else numbers) as broker:
+        if file and is_guessed and not problem and submission.is_workshop_consumer(file):
+            is_of_course = not batch.reads_queue_of_challenges(broker, file)
+        if file and is_of_course:
+            return _grade_by_stages(broker, file, problem, seed)
+        if not problem:
+            console.print_line(f"{BY_CHALLENGES} {TRY_COURSE}" if is_guessed else BY_CHALLENGES)
         _check_broker_version(broker)
         for number in numbers:
             _print_title(f"Reto {number}: {CHALLENGES[number].title} · semilla {seed}")
@@ -138,13 +143,6 @@ def _grade_program(
     return _exit_code_for_verdicts({result.verdict for result in results})
 
 
-def _seems_course_consumer(file: Path) -> bool:
-    """A consumer of the workshop suits the challenges only if it reads their queue."""
-    if submission.is_workshop_consumer(file) and not submission.is_for_build_command(file):
-        return f'"{QUEUE}"' not in submission.read_source(file).replace("'", '"')
-    return submission.is_course_consumer(file)
-
-
 def _explain_why_not_run(file: Path | None, command: list[str] | str, yes: bool) -> str:
     """Return why one program is not run, or "". Ask before one that the judge cannot guard."""
     last_word = Path(command[-1]) if isinstance(command, list) else None
@@ -164,13 +162,12 @@ def _explain_why_not_run(file: Path | None, command: list[str] | str, yes: bool)
     return f"{guard.explain_unguarded(broker)}; si solo usa RABBITMQ_URL, basta con añadir --yes"
 
 
-def _grade_by_stages(file: Path, problem: str, seed: int, yes: bool) -> int:
+def _grade_by_stages(broker: DisposableBroker | str, file: Path, problem: str, seed: int) -> int:
     """Grade a course consumer by the stages of `build`, since no challenge suits it."""
     consumes = bool(submission.CONSUMES.search(submission.read_source(file)))
     job = GradingJob(file, 0, problem, course=True, calls_consume=consumes)
     console.print_line(f"{JUDGED_AS_COURSE_NOTICE} Con --no-course, lo califica con los retos.")
-    with brokers.open_broker(yes, () if problem else [1]) as broker:
-        result = batch.run_job(broker, job, seed)
+    result = batch.run_job(broker, job, seed)
     if console.json_mode:
         console.print_json(result.as_json())
     print_message_body(result.evidence.body)

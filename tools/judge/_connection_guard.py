@@ -4,11 +4,15 @@ isolation.py copies this file into the hand-in's Python, which calls install() w
 """
 
 import errno
+import re
 import socket
 import sys
 from collections.abc import Callable
 from contextlib import suppress
 from typing import Any
+
+# A name, or a numeric address. A whole URL in its place reaches no broker, so it is not led.
+HOST = re.compile(r"[\w.-]*|[\da-fA-F]*:[\da-fA-F]*:[\da-fA-F:.]*(%\w+)?")
 
 
 def install(judge_port: int, led: list[int], closed: dict[int, list[str]], logs: str) -> None:
@@ -25,13 +29,15 @@ def install(judge_port: int, led: list[int], closed: dict[int, list[str]], logs:
         return address
 
     def lead_name(host: Any, port: Any, *others: Any, **named: Any) -> Any:
-        if _as_number(port) in led:
+        if _as_number(port) in led and HOST.fullmatch(str(host)):
             log("led", host, port)
             host, port = "127.0.0.1", judge_port
         return getaddrinfo(host, port, *others, **named)
 
     def lead_address(sock: socket.socket, address: Any) -> Any:
-        if not (isinstance(address, tuple) and address[1] in led):
+        if not (
+            isinstance(address, tuple) and address[1] in led and HOST.fullmatch(str(address[0]))
+        ):
             return address
         log("led", *address[:2])
         if sock.family != socket.AF_INET6:

@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+from common.exchange import EXCHANGE
 from tools.judge import report, submission
 from tools.judge.effects import EffectsReader
 from tools.judge.hand_in import Launch
@@ -38,25 +39,23 @@ def open_harness(
 
 def observe_conduct(harness: Harness, has_worked: bool) -> Conduct:
     history = harness.history
-    subscribed = history.declared.subscribed_queues
+    declared = history.declared
 
-    def are_dead_letter_queues(queues: set[str]) -> bool:
-        is_dead = history.declared.is_dead_letter_queue
-        return bool(queues) and all(is_dead(name) and name not in subscribed for name in queues)
+    def without_dead_letters(queues: set[str]) -> frozenset[str]:
+        dead = set(filter(declared.is_dead_letter_queue, queues)) - declared.subscribed_queues
+        return frozenset(queues - dead)
 
     requested = history.requested_queues | history.consumed_queues
-    named = history.named_queues.copy()
-    reads_dead_letters = are_dead_letter_queues(requested)
-    connected = bool(harness.proxy.accepted)
-    has_failed = connected and bool(history.exit_code or harness.proxy.refusal)
+    work_queues = without_dead_letters(requested)
+    has_begun = EXCHANGE in history.exchanges or without_dead_letters(set(declared.queues.copy()))
     return Conduct(
-        connected,
+        connected=bool(harness.proxy.accepted),
         published=bool(harness.proxy.published),
-        consumes=bool(requested) and not reads_dead_letters,
-        reads_dead_letters=reads_dead_letters,
+        work_queues=work_queues,
+        reads_dead_letters=bool(requested) and not work_queues,
         was_given_events=bool(history.consumed_queues),
         has_worked=has_worked,
-        failed_to_declare=has_failed and not are_dead_letter_queues(named),
+        failed_to_declare=bool(has_begun and (history.exit_code or harness.proxy.refusal)),
         exit_code=history.exit_code,
     )
 

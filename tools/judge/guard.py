@@ -15,14 +15,15 @@ from urllib.parse import SplitResult, urlsplit
 
 from terminal import config, console
 from terminal.management import default_address
-from terminal.urls import AMQP_PORTS
+from terminal.urls import AMQP_PORTS, masked
 from tools.classroom import store
-from tools.judge.address import URL_VARIABLE
+from tools.judge.address import URL_ADVICE, URL_VARIABLE
 from tools.system.files import read_or_empty
 from tools.system.ports import can_connect, is_local_address
 
 WEB_PORTS = {"http": 80, "https": 443}
 USUAL_URLS = "amqp://localhost", "amqps://localhost", "http://:15672", "https://:15671"
+URL_SETTINGS = URL_VARIABLE, "RABBITMQ_MANAGEMENT_URL"
 NODE_GUARD = Path(__file__).with_name("_connection_guard.cjs")
 
 
@@ -36,7 +37,7 @@ class Guard:
         self._work = work
         judge_port = urlsplit(variables[URL_VARIABLE]).port
         allowed = judge_port, urlsplit(variables["SERVICE_URL"]).port
-        urls = [url for url in _list_teachers_urls() if _port_of(url) not in allowed]
+        urls = [url for url in list_teachers_urls() if _port_of(url) not in allowed]
         led = sorted({_port_of(url) for url in urls if url.scheme == "amqp"})
         # A port is closed on every host, because a broker has many names and addresses. Only the
         # ports of the web, which other services use too, list their hosts.
@@ -44,7 +45,8 @@ class Guard:
         for url in urls:
             if _port_of(url) in WEB_PORTS.values():
                 closed[_port_of(url)].append(url.hostname or "localhost")
-        self.arguments = judge_port, led, closed, str(work)  # of _connection_guard.install()
+        # _connection_guard.py and _connection_guard.cjs take them in this order.
+        self.arguments = judge_port, led, closed, str(work)
 
     def write_for_node(self) -> str:
         """Write Node's guard, and return the value of NODE_OPTIONS that loads it."""
@@ -57,7 +59,7 @@ class Guard:
         tried = self._first_address("refused")
         return tried and (
             f"el programa intentó conectarse a {tried}, y el juez lo impidió porque usa su propio"
-            f" broker: su URL está en la variable de entorno {URL_VARIABLE}"
+            f" broker: {URL_ADVICE}"
         )
 
     def warn_of_fixed_address(self) -> str:
@@ -69,9 +71,8 @@ class Guard:
         )
 
     def _first_address(self, log: str) -> str:
-        # A program may give a whole login as the name of its host.
-        address = read_or_empty(self._work / log).partition("\n")[0].rpartition("@")[2]
-        return console.clean(address)
+        # A program may give a whole URL as the name of its host.
+        return console.clean(masked(read_or_empty(self._work / log).partition("\n")[0]))
 
 
 def runs_node(command: list[str] | str) -> bool:
@@ -88,7 +89,7 @@ def find_running_broker() -> str:
     """Return the address of a broker of the teacher's that answers on this computer, or ""."""
     for host, port in dict.fromkeys(
         (url.hostname if is_local_address(url.hostname) else "localhost", _port_of(url))
-        for url in _list_teachers_urls()
+        for url in list_teachers_urls()
         if url.scheme in AMQP_PORTS and url.hostname
     ):
         if can_connect(host, port):
@@ -103,15 +104,14 @@ def explain_unguarded(broker: str) -> str:
     )
 
 
-def _list_teachers_urls() -> list[SplitResult]:
+def list_teachers_urls() -> list[SplitResult]:
+    """Raises ConfigError if a setting is wrong, because the broker to protect is then unknown."""
     urls = [*USUAL_URLS]
     # A variable of the terminal may hide the broker of .env, which is the teacher's too.
-    for from_file in False, True:
-        with suppress(config.KitError, config.ConfigError):
-            flags = {name: value or None for name, value in config.dotenv().items() if from_file}
-            settings = config.load(flags)
-            urls += [*settings.urls, *map(default_address, settings.urls)]
-            urls.append(settings.management_url)
+    in_file = config.dotenv()
+    for flags in {}, {name: in_file.get(name) or None for name in URL_SETTINGS}:
+        settings = config.load(flags)
+        urls += [*settings.urls, *map(default_address, settings.urls), settings.management_url]
     with suppress(config.KitError):
         if classroom := store.load():
             urls += [classroom.address, classroom.pages, f"amqp://{classroom.reached}"]

@@ -18,6 +18,7 @@ MADE_BY_TOOLS = {"node_modules", "site-packages", "__pycache__", "__MACOSX"}
 VENV_PARTS = {"pyvenv.cfg", "cachedir.tag", "bin", "etc", "include", "lib", "lib64", "scripts"}
 VENV_PARTS |= {"share", "man"}
 DOCUMENT_SUFFIXES = ".pdf", ".doc", ".docx", ".odt", ".rtf", ".pptx", ".mp4", ".zip", ".rar", ".7z"
+IMAGE_SUFFIXES = ".png", ".jpg", ".jpeg", ".gif"
 NEVER_HIDE_THE_KIT = frozenset({"ecomarket.py", "terminal.py"})
 KIT_NAMESAKES = frozenset({*PACKAGES, *(f"{name}.py" for name in PACKAGES)})
 
@@ -30,39 +31,49 @@ class Launch(NamedTuple):
     paths: list[Path]  # the files and folders that fit into the copy
     too_large: list[Path]  # those that do not
     start: Path  # the program's working directory
-    namesakes: frozenset[str] = NEVER_HIDE_THE_KIT  # They stay out, so that the kit's are found.
+    as_module: bool = False  # whether it is started with `python -m`
+    unwanted: frozenset[str] = NEVER_HIDE_THE_KIT  # names that stay out of the program's folders
 
     @property
     def folders(self) -> list[Path]:
         return list_folders(self.file, self.root)
 
-    def list_hiding_modules(self) -> list[Path]:
-        """Return what stays out of the copy because it would hide Python's module, or the kit's."""
+    def list_unwanted_paths(self) -> list[Path]:
+        """Return what stays out of the copy, also because it would hide a module of Python's."""
+        first_on_sys_path = self.start if self.as_module else self.file.parent
         standard = [
             path
             for path in self.paths
-            if path.stem in LIBRARIES and path.parent == self.start
+            if path.stem in LIBRARIES and path.parent == first_on_sys_path
             if path.suffix == ".py" or os.path.isfile(path / "__init__.py")
         ]
-        of_kit = (folder / name for folder in self.folders for name in sorted(self.namesakes))
-        return [*standard, *filter(os.path.exists, of_kit)]
+        named = (folder / name for folder in self.folders for name in sorted(self.unwanted))
+        return [*standard, *filter(os.path.exists, named)]
 
 
-def list_launches(file: Path, root: Path | None = None) -> list[Launch]:
+def list_launches(
+    file: Path, root: Path | None = None, has_classmates: bool = False
+) -> list[Launch]:
     """Return the ways in which the program's author may have started it, the usual one first.
 
-    `root` is the student's folder. Without it, the file is loose, and may lie among classmates'.
+    `root` is the student's folder. Without it, the file is loose, and gets the one that it is in.
     """
     file = file.resolve()
-    is_loose = not (root and file.is_relative_to(root.resolve()))
-    root = file.parent if is_loose or not root else root.resolve()
+    own_folder = root.resolve() if root and file.is_relative_to(root.resolve()) else None
+    root = own_folder or file.parent
     usual = Launch(file, root, *_choose_paths(file, root), start=file.parent)
-    launches = [usual, *(usual._replace(start=folder) for folder in usual.folders[1:])]
-    # A loose common.py may be a classmate's, and an ecomarket.py in a student's folder is theirs.
-    other = usual._replace(namesakes=KIT_NAMESAKES if is_loose else frozenset())
-    if other.list_hiding_modules() != usual.list_hiding_modules() and not has_kit(root):
+    from_above = [usual._replace(start=folder) for folder in usual.folders[1:]]
+    launches = [usual, *from_above]
+    is_python = file.suffix == ".py"
+    other = usual
+    if own_folder and is_python:  # There, an ecomarket.py is the student's own.
+        other = usual._replace(unwanted=frozenset())
+    elif has_classmates and not has_kit(root):  # These may be a classmate's.
+        theirs = KIT_NAMESAKES if is_python else {"package.json"}
+        other = usual._replace(unwanted=usual.unwanted | theirs)
+    if other.list_unwanted_paths() != usual.list_unwanted_paths():
         launches.append(other)
-    return launches
+    return launches + [each._replace(as_module=True) for each in from_above if is_python]
 
 
 def list_folders(file: Path, root: Path) -> list[Path]:
@@ -87,8 +98,8 @@ def _choose_paths(file: Path, root: Path) -> tuple[list[Path], list[Path]]:
     """Return the files and folders that fit into the limits, and those that do not.
 
     What is nearer to the program comes first, and then what is smaller. A folder is taken whole or
-    not at all, because a part of a package would mix with the kit's. Documents come last, one by
-    one, so that they take the place of nothing that a program may need.
+    not at all, because a part of a package would mix with the kit's. Images and then documents
+    come last, one by one, so that they take the place of nothing that a program may need.
     """
     folders = list_folders(file, root)
     parts = []
@@ -96,8 +107,10 @@ def _choose_paths(file: Path, root: Path) -> tuple[list[Path], list[Path]]:
         for entry in _list_entries(folder):
             if entry not in folders:
                 sizes, documents = _measure(entry)
-                parts.append((False, distance, sum(filter(None, sizes.values())), sizes))
-                parts += [(True, distance, size, {path: size}) for path, size in documents.items()]
+                parts.append((0, distance, sum(filter(None, sizes.values())), sizes))
+                for path, size in documents.items():
+                    rank = 2 if path.suffix.lower() in DOCUMENT_SUFFIXES else 1
+                    parts.append((rank, distance, size, {path: size}))
     chosen: list[Path] = []
     too_large = []
     files_left, bytes_left = MAX_FILES, MAX_BYTES
@@ -121,7 +134,8 @@ def _measure(entry: Path) -> tuple[dict[Path, int | None], dict[Path, int]]:
     documents = {}
     files = 0
     for path, size in _walk(entry):
-        if size is not None and (path.suffix.lower() in DOCUMENT_SUFFIXES or size > MAX_BYTES):
+        is_document = path.suffix.lower() in (*DOCUMENT_SUFFIXES, *IMAGE_SUFFIXES)
+        if size is not None and (is_document or size > MAX_BYTES):
             documents[path] = size
         else:
             sizes[path] = size

@@ -103,7 +103,8 @@ class RunHistory:
     copies: dict[str, list[RepublishedMessage]] = field(default_factory=dict)  # by event id
     consumed_queues: set[str] = field(default_factory=set)
     requested_queues: set[str] = field(default_factory=set)  # also empty and missing ones
-    named_queues: set[str] = field(default_factory=set)  # by any request
+    # Whether the program has declared each exchange that its requests name, or only needs it
+    exchanges: dict[str, bool] = field(default_factory=dict)
     claims: dict[str, str] = field(default_factory=dict)  # of a publisher: event id -> outcome
     is_of_course: bool = False  # see _course_stages.py
     processes: int = 0

@@ -32,7 +32,7 @@ KIT_MODULES = *PACKAGES, *SCRIPTS, "users_service.py"
 NODE_TIMEOUT_S = 30
 # These lines end the copy of a topology, because the judge's events have no routing key.
 USE_FANOUT = """
-if globals().get("EXCHANGE_TYPE", "fanout") != "fanout":
+if globals().get("EXCHANGE_TYPE") in ("direct", "topic", "headers"):
     EXCHANGE_TYPE = "fanout"
     open({mark!a}, "w").close()
 """
@@ -65,6 +65,7 @@ class IsolatedCopy:
         self.environment = (
             {name: os.environ[name] for name in INHERITED if name in os.environ}
             | dict.fromkeys(PRIVATE_FOLDERS, str(work))
+            | {"PYTHONWARNINGS": "ignore"}  # A warning is not what the program had to say.
             | variables
         )
         program = self._copy_hand_in(variables)
@@ -76,7 +77,7 @@ class IsolatedCopy:
         self.environment["NODE_OPTIONS"] = guard.write_for_node()
         if command[0] == sys.executable:
             self.command = [self._create_python(guard, self._copy_kit()), str(program)]
-            if program.parent != self.folder:  # As a module, it may have relative imports.
+            if launch.as_module:
                 parts = program.relative_to(self.folder).with_suffix("").parts
                 self.command[1:] = "-m", ".".join(parts)
         else:
@@ -93,13 +94,13 @@ class IsolatedCopy:
     def _copy_hand_in(self, variables: Mapping[str, str]) -> Path:
         """Copy the files and folders of the launch, and return the copy of the program."""
         file = self._launch.file
-        hiding = set(self._launch.list_hiding_modules())
+        unwanted = set(self._launch.list_unwanted_paths())
         program = self._copy_of(file)
-        if file in hiding:
+        if file in unwanted:
             program = program.with_name(f"_entrega_{file.name}")
         submission.copy_file(file, program)
         for path in self._launch.paths:
-            if path != file and not (hiding and hiding.intersection((path, *path.parents))):
+            if path != file and not (unwanted and unwanted.intersection((path, *path.parents))):
                 copy = self._copy_of(path)
                 with suppress(OSError):
                     if path.is_dir():
@@ -145,8 +146,8 @@ class IsolatedCopy:
         packages = Path(sysconfig.get_path("purelib", scheme, {"base": str(home)}))
         shutil.copyfile(_connection_guard.__file__, packages / "_judge_guard.py")
         shutil.copyfile(_import_fallback.__file__, packages / "_judge_imports.py")
-        installed = [*site.getsitepackages(), site.getusersitepackages()]
-        sites = [path for path in sys.path if path in installed]
+        installed = [*map(os.path.realpath, (*site.getsitepackages(), site.getusersitepackages()))]
+        sites = [path for path in map(os.path.realpath, sys.path) if path in installed]
         folders = [str(self._copy_of(folder)) for folder in self._launch.folders]
         (packages / "judge.pth").write_text(
             f"import _judge_guard; _judge_guard.install(*{guard.arguments!a})\n"

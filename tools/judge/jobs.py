@@ -4,12 +4,10 @@ The source says only whether a file is worth running. What the program then does
 is marked (batch.py), and whether it has a row of its own (rows.py).
 """
 
-import filecmp
 import hashlib
 import os
 import re
 from collections.abc import Iterator
-from contextlib import suppress
 from functools import cache
 from pathlib import Path
 from typing import NamedTuple
@@ -18,13 +16,16 @@ from terminal.config import ROOT
 from terminal.namesakes import PACKAGES
 from tools.judge import hand_in, submission
 from tools.judge._modules import find_imports
+from tools.lessons.excerpts import SCRIPTS
 
 CHALLENGE_IN_NAME = re.compile(r"(?<![^\W\d_])reto[ _-]*0?([1-7])(?![0-9])", re.IGNORECASE)
+KIT_SCRIPTS = *SCRIPTS, "users_service.py"
 KIT_CODE = {*PACKAGES, "tools", "tests", "benchmarks"}  # in a copy of any version of the kit
 OTHER_LANGUAGES = ".go", ".cs", ".ts", ".rb", ".php", ".kt", ".rs", ".c", ".cpp"
+ENVIRONMENT_LINKS = "venv", "env", "lib64"  # «venv .» creates the last one.
 # Files that accompany a program, and the tables of earlier runs. They get no row.
 SUPPORT_FILE = re.compile(
-    r".*\.(csv|csv\.orig\d*|jar|class|pyc|db|db-wal|db-shm)"
+    r".*\.(csv|csv\.orig\d*|class|pyc|db|db-wal|db-shm)"
     r"|desktop\.ini|requirements\.txt|package(-lock)?\.json|pyvenv\.cfg",
     re.IGNORECASE,
 )
@@ -59,6 +60,7 @@ class GradingJob(NamedTuple):
     course: bool = False  # whether it is judged as a consumer of the course
     hand_in: Path | None = None  # the student's folder, or None for a loose file
     shared_row: Path | None = None  # the folder whose row names it, unless it gets its own
+    has_classmates: bool = False  # whether it is loose, beside other loose programs
     is_imported: bool = False  # whether another file imports it
     calls_consume: bool = False  # whether its own source, without its modules, is a consumer's
 
@@ -99,10 +101,12 @@ class _JobFinder:
         """Yield the jobs of the loose files, and then those of each student's folder."""
         entries = _list_entries(folder)
         subfolders = [*filter(_can_enter, entries)]
-        for job in self._find_in_files(sorted({*entries} - {*subfolders}), folder, student=None):
+        loose = [*self._find_in_files(sorted({*entries} - {*subfolders}), folder, student=None)]
+        programs = {job.file for job in loose if not (job.skip_reason or job.is_imported)}
+        for job in loose:
             # Each loose file may be all that somebody has handed in, except what seems to be data.
-            is_data = job.skip_reason == OTHER_REASON
-            yield job._replace(shared_row=folder if is_data else None)
+            shared_row = folder if job.skip_reason == OTHER_REASON else None
+            yield job._replace(shared_row=shared_row, has_classmates=len(programs) > 1)
         for subfolder in subfolders:
             if CHALLENGE_IN_NAME.fullmatch(subfolder.name):
                 yield from self.find_in_class(subfolder)
@@ -110,19 +114,20 @@ class _JobFinder:
                 yield from self._find_for_student(subfolder)
 
     def _find_for_student(self, folder: Path) -> list[GradingJob]:
-        """Return at least one job, unless the folder is a part of another's work, or a tool's."""
         files = [*_walk(folder)]
+        # It may be a package of a loose program, or a folder of the kit that the class's folder is.
+        is_nobodys = self._imported.intersection(files) or hand_in.has_kit(folder.parent)
         jobs = [*self._find_in_files(files, folder, student=folder)]
-        has_work = any(job.skip_reason != OTHER_REASON for job in jobs)
-        if not has_work and hand_in.is_virtual_environment(folder):
-            return []
-        if jobs or self._imported.intersection(files) or _is_of_kit_copy(folder, folder.parent):
+        if hand_in.is_virtual_environment(folder):
+            return jobs if any(job.skip_reason != OTHER_REASON for job in jobs) else []
+        if jobs or is_nobodys:
             return jobs
-        return [GradingJob(folder, 0, OTHER_REASON)]
+        return [GradingJob(folder, 0, OTHER_REASON)]  # Nobody vanishes from the table.
 
     def _find_in_files(
         self, files: list[Path], root: Path, student: Path | None
     ) -> Iterator[GradingJob]:
+        files = [file for file in files if not _is_kits_own(file, self._top)]
         modules = {file: self._list_modules(file, root, student) for file in files}
         self._imported |= {
             module
@@ -131,47 +136,45 @@ class _JobFinder:
             if file not in modules.get(module, ())  # Of two that import each other, either may run.
         }
         for file in files:
-            is_imported = file in self._imported
             own = self._read(file, root)
-            consumes = own.consumes or (own.names_effects and not is_imported)
-            job = GradingJob(file, 0, "", False, student, student, is_imported, consumes)
-            sources = [self._read(module, root) for module in modules[file]]
+            job = GradingJob(file, 0, "", hand_in=student, shared_row=student)._replace(
+                is_imported=file in self._imported,
+                calls_consume=own.consumes or (own.names_effects and file not in self._imported),
+            )
+            sources = [own, *(self._read(module, root) for module in modules[file] - {file})]
             may_consume = any(source.consumes or source.names_effects for source in sources)
-            if may_consume or job.is_named_challenge or not is_imported:
-                yield from self._choose_judging(job, root, sources)
+            if may_consume or job.is_named_challenge or not job.is_imported:
+                yield from self._choose_judging(job, sources)
 
     def _list_modules(self, file: Path, root: Path, student: Path | None) -> set[Path]:
         """Return the file and all that it imports."""
-        classmates = () if student else [root / name for name in hand_in.NEVER_HIDE_THE_KIT]
+        never_imported = () if student else [root / name for name in hand_in.NEVER_HIDE_THE_KIT]
         modules = [file]
         for module in modules:
-            modules += self._read(module, root).imports.difference(modules, classmates)
+            modules += self._read(module, root).imports.difference(modules, never_imported)
         return set(modules)
 
-    def _choose_judging(
-        self, job: GradingJob, root: Path, sources: list[_Source]
-    ) -> list[GradingJob]:
-        """Return a job for each challenge, one for the stages, or one that says why not."""
+    def _choose_judging(self, job: GradingJob, sources: list[_Source]) -> list[GradingJob]:
+        """Return a job for each challenge, one for the stages, or one that says why not.
+
+        The first of `sources` is the file's own.
+        """
         file = job.file
         number = parse_challenge_number(str(file.relative_to(self._top))) or 0
-        numbers = self._challenges or [number]
         if not os.path.isfile(file):
-            return [job._replace(number=number, skip_reason=CLOSED_FOLDER_REASON)]
-        is_of_kit_copy = _is_of_kit_copy(file, self._top)
-        if is_of_kit_copy and not job.is_named_challenge:
-            numbers = [0]  # The kit's scripts solve no challenge.
-        if not any(numbers) and _is_same_as_kits(file, self._top):
-            return [] if is_of_kit_copy else [_skip(job, UNCHANGED_REASON)]
+            return [_skip(job._replace(number=number), CLOSED_FOLDER_REASON)]
         job = job._replace(skip_reason=submission.explain_why_cannot_run(file))
         if not file.name.lower().endswith(submission.SOURCE_SUFFIXES):
             return [_skip(job._replace(number=number), _explain_other_file(job))]
-        names_effects = any(source.names_effects for source in sources)
-        if self._read(file, root).names_effects or (names_effects and not any(numbers)):
+        if sources[0].names_effects:
             return [job]
-        if _hash_source(submission.read_source(file)) in STARTER_DIGESTS:
-            return [_skip(job._replace(number=each), UNCHANGED_REASON) for each in numbers]
-        if any(numbers):
-            return [job._replace(number=each) for each in numbers]
+        if _hash_source(file) in STARTER_DIGESTS:
+            job = _skip(job, UNCHANGED_REASON)
+        is_script_of_kit = file.name in KIT_SCRIPTS and os.path.isfile(file.with_name("kit.py"))
+        if (self._challenges or number) and not is_script_of_kit:
+            return [job._replace(number=each) for each in self._challenges or [number]]
+        if job.skip_reason == UNCHANGED_REASON or any(source.names_effects for source in sources):
+            return [job]
         return [self._choose_course_judging(job, sources)]
 
     def _choose_course_judging(self, job: GradingJob, sources: list[_Source]) -> GradingJob:
@@ -222,8 +225,7 @@ def _walk(folder: Path) -> Iterator[Path]:
     """Yield the files in and below a student's folder, and each folder that cannot be entered."""
     for entry in _list_entries(folder):
         if not _can_enter(entry):
-            if not (os.path.islink(entry) and entry.name == "lib64"):  # «venv .» links it to lib.
-                yield entry
+            yield entry
         elif _is_kit_code(entry):
             yield from (file for file in _walk(entry) if parse_challenge_number(file.name))
         elif not hand_in.is_virtual_environment(entry):
@@ -232,14 +234,15 @@ def _walk(folder: Path) -> Iterator[Path]:
 
 def _list_entries(folder: Path) -> list[Path]:
     """Leave out what a tool has created, such as .venv, __pycache__ and ._reto1.py."""
-    names = set(os.listdir(folder)) - hand_in.MADE_BY_TOOLS - submission.DEPENDENCY_FOLDERS
-    paths = (folder / name for name in sorted(names) if name[0] != ".")
-    return [
-        path
-        for path in paths
-        if not (SUPPORT_FILE.fullmatch(path.name) and os.path.isfile(path))
-        and not (os.path.islink(path) and hand_in.is_virtual_environment(path))
-    ]
+    names = sorted(set(os.listdir(folder)) - hand_in.MADE_BY_TOOLS)
+    return [folder / name for name in names if name[0] != "." and not _is_support(folder / name)]
+
+
+def _is_support(path: Path) -> bool:
+    if os.path.isfile(path):
+        return bool(SUPPORT_FILE.fullmatch(path.name))
+    is_environment = path.name in ENVIRONMENT_LINKS or hand_in.is_virtual_environment(path)
+    return is_environment and os.path.islink(path)
 
 
 def _can_enter(folder: Path) -> bool:
@@ -258,24 +261,21 @@ def _is_kit_code(folder: Path) -> bool:
     return folder.name in KIT_CODE and hand_in.has_kit(folder.parent)
 
 
-def _is_of_kit_copy(path: Path, top: Path) -> bool:
-    """Return whether the path is in a copy of the kit, and this kit has it too."""
-    return any(
-        os.path.exists(ROOT / path.relative_to(folder)) and os.path.isfile(folder / "kit.py")
-        for folder in hand_in.list_folders(path, top)
-    )
-
-
-def _is_same_as_kits(file: Path, top: Path) -> bool:
-    originals = (ROOT / file.relative_to(folder) for folder in hand_in.list_folders(file, top))
-    with suppress(OSError):
-        return any(path.is_file() and filecmp.cmp(file, path, shallow=False) for path in originals)
+def _is_kits_own(file: Path, top: Path) -> bool:
+    """Return whether the file came with a copy of the kit. A challenge is always the student's."""
+    for folder in hand_in.list_folders(file, top):
+        relative = file.relative_to(folder)
+        if os.path.isfile(folder / "kit.py") and os.path.isfile(ROOT / relative):
+            if str(relative) in KIT_SCRIPTS:
+                return _hash_source(file) == _hash_source(ROOT / relative)
+            return relative.parts[0] in ("kit.py", "docs", "lecciones") or not _is_code(file)
     return False
 
 
-def _hash_source(program: str) -> str:
-    """Return a digest that ignores whitespace."""
-    return hashlib.sha256(" ".join(program.split()).encode(errors="replace")).hexdigest()[:16]
+def _hash_source(file: Path) -> str:
+    """Return a digest that ignores whitespace, and so the line ends of Windows."""
+    words = submission.read_source(file).split()
+    return hashlib.sha256(" ".join(words).encode(errors="replace")).hexdigest()[:16]
 
 
 def parse_challenge_number(path: str) -> int | None:

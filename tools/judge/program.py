@@ -16,7 +16,6 @@ from contextlib import suppress
 from pathlib import Path
 
 from terminal.config import ROOT
-from terminal.urls import masked
 from tools.system.child import CHUNK_BYTES, ChildProcess, make_line_splitter
 from tools.system.wait import wait_until
 
@@ -32,8 +31,11 @@ PIKA_PROGRESS = re.compile(
 )
 # What Node and Java print below the line that says why a program has ended
 AFTER_THE_CAUSE = re.compile(
-    r"\s|$|[}\]]|Node\.js v\d|Require stack:|- (/|[A-Z]:)|\d+ errors?$|error: compilation failed"
+    r"\s|[}\]]|Node\.js v\d|Require stack:|- (/|[A-Z]:)|Emitted 'error' event"
+    r"|\d+ errors?$|error: compilation failed"
 )
+# The password in a broker's URL, or in a line of source that a traceback quotes
+PASSWORD = re.compile(r"(amqps?://[^\s:/@]*):\S*(?=@)|(PlainCredentials\([^,)\n]*),[^)\n]*")
 MAX_CLAIMS = 10_000
 FLOOD_PAUSE_S = 0.02  # after a full chunk, so that a flood slows the program and not the judge
 EXIT_POLL_S = 0.001
@@ -150,12 +152,12 @@ class ProgramUnderTest:
         return self._tail[-TAIL_BYTES:].decode("utf-8", "replace")
 
     def last_output_lines(self) -> list[str]:
-        """Return the last lines, without passwords and without pika's log of its progress.
+        """Return the last lines, except pika's log of its progress, and without a PASSWORD.
 
         They may be incomplete. Clean them before printing them."""
         lines = self._tail.decode("utf-8", "replace").splitlines()
         own = "\n".join(line for line in lines if not PIKA_PROGRESS.search(line))
-        lines = masked(own[-2 * TAIL_BYTES :])[-TAIL_BYTES:].splitlines()
+        lines = PASSWORD.sub(r"\1\2", own)[-TAIL_BYTES:].splitlines()
         last, cause = lines[-TAIL_LINES:], find_last_words(lines)
         if cause and cause not in map(str.strip, last):  # A long stack trace follows it.
             last[0] = cause

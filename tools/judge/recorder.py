@@ -8,7 +8,7 @@ from collections.abc import Collection
 from contextlib import suppress
 from typing import Any, Protocol
 
-from pika.spec import Basic, Queue, Tx
+from pika.spec import Basic, Exchange, Queue, Tx
 
 from tools.judge.declarations import DeclarationTracker
 from tools.judge.effects import UUID, EffectsReader
@@ -177,9 +177,10 @@ class HistoryRecorder:
         """Record the requests that have no wire event."""
         if not is_polling_request(request):
             self.active_at = self.now
-        if hasattr(request, "queue"):
-            self.history.named_queues.add(str(request.queue))
         match request:
+            case Exchange.Declare() | Queue.Bind():
+                is_declared = isinstance(request, Exchange.Declare) and not request.passive
+                self.history.exchanges.setdefault(str(request.exchange), is_declared)
             case Basic.Consume():
                 self.history.requested_queues.add(str(request.queue))
             case Basic.Get():

@@ -43,13 +43,17 @@ class Conduct:
 
     connected: bool = False
     published: bool = False
-    consumes: bool = False  # it asked for the messages of a queue that is no dead letter queue
-    reads_dead_letters: bool = False  # it asked only for those of dead letter queues
+    work_queues: frozenset[str] = frozenset()  # it asked for their messages, which are not dead
+    reads_dead_letters: bool = False  # it asked only for the messages of dead letter queues
     was_given_events: bool = False
     has_worked: bool = False  # it did its task for some event
-    # It ended with an error, or the broker refused it, while it declared more than dead letters.
+    # It ended with an error, or was refused, after it had begun to declare what a consumer needs.
     failed_to_declare: bool = False
     exit_code: int | None = None  # of a program that exited by itself
+
+    @property
+    def consumes(self) -> bool:
+        return self.has_worked or bool(self.work_queues)
 
     @property
     def is_other_program(self) -> bool:
@@ -58,8 +62,8 @@ class Conduct:
     @property
     def is_stuck(self) -> bool:
         """Whether it failed so early that the way in which it was started may be the cause."""
-        has_failed = self.exit_code or self.was_given_events
-        return bool(has_failed) and not (self.has_worked or self.is_other_program)
+        has_failed = bool(self.exit_code or self.work_queues)
+        return has_failed and not (self.has_worked or self.is_other_program)
 
     @property
     def progress(self) -> tuple[bool, ...]:

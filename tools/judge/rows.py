@@ -1,31 +1,51 @@
 """The rows of a folder's table: one for each consumer or challenge, and one for all else."""
 
 from collections import defaultdict
+from dataclasses import replace
 from pathlib import Path
 from typing import Literal
 
 from terminal import console
+from terminal.urls import masked
 from tools.judge.challenges import CHALLENGES
-from tools.judge.jobs import CLOSED_FOLDER_REASON, UNCHANGED_REASON, GradingJob
+from tools.judge.jobs import CLOSED_FOLDER_REASON, GradingJob
 from tools.judge.program import find_last_words
 from tools.judge.results import ChallengeResult, ungraded_result
 
 
 def choose_row(job: GradingJob, result: ChallengeResult) -> Literal["own", "shared", "none"]:
     """Return whether a result has a row of its own, is named in its folder's, or has none."""
+    if _was_put_to_the_test(job, result) or job.skip_reason == CLOSED_FOLDER_REASON:
+        return "own"
+    if _is_only_a_module(job, result):
+        return "none"
+    if job.is_named_challenge or not job.shared_row or _may_be_consumer(job, result):
+        return "own"
+    return "shared"
+
+
+def _was_put_to_the_test(job: GradingJob, result: ChallengeResult) -> bool:
     conduct = result.conduct
-    is_for_publisher = job.number and CHALLENGES[job.number].is_for_publisher
-    has_tried = conduct.published if is_for_publisher else conduct.consumes
-    if has_tried or result.verdict in ("valid", "invalid") or result.cause == "judge failed":
-        return "own"
-    if job.is_named_challenge or job.skip_reason == CLOSED_FOLDER_REASON:
-        return "own"
-    if job.is_imported and not (job.calls_consume and conduct.exit_code):
-        return "none"  # With an error, it may be a consumer that could not start.
-    is_module = job.is_imported or (conduct.exit_code == 0 and not result.evidence.output)
-    is_other = is_module or is_for_publisher or conduct.is_other_program
-    may_be_consumer = job.calls_consume and not is_other and job.skip_reason != UNCHANGED_REASON
-    return "own" if may_be_consumer or not job.shared_row else "shared"
+    has_tried = conduct.has_worked if _is_for_publisher(job) else conduct.consumes
+    return has_tried or result.verdict in ("valid", "invalid") or result.cause == "judge failed"
+
+
+def _is_only_a_module(job: GradingJob, result: ChallengeResult) -> bool:
+    """An imported file that ends with an error may be a program that could not start."""
+    if job.is_named_challenge:
+        return job.is_imported and result.conduct.exit_code == 0
+    return job.is_imported and not (job.calls_consume and result.conduct.exit_code)
+
+
+def _may_be_consumer(job: GradingJob, result: ChallengeResult) -> bool:
+    """Return whether its source is a consumer's, and its run has not shown otherwise."""
+    did_nothing = result.conduct.exit_code == 0 and not result.evidence.output
+    is_other = did_nothing or job.is_imported or result.conduct.is_other_program
+    return job.calls_consume and not (is_other or _is_for_publisher(job))
+
+
+def _is_for_publisher(job: GradingJob) -> bool:
+    return bool(job.number) and CHALLENGES[job.number].is_for_publisher
 
 
 def is_announced(job: GradingJob) -> bool:
@@ -43,7 +63,10 @@ def merge_rows(
     same reason.
     """
     if len(rest) == 1:
-        return rest[0]
+        file, result = rest[0]
+        return file, replace(
+            result, verdict="ungraded"
+        ) if result.conduct.is_other_program else result
     reasons = {file: summarize_result(result) for file, result in rest}
     below = defaultdict(list)  # by subfolder, the reason of each of its files
     for file in files:
@@ -64,5 +87,5 @@ def summarize_result(result: ChallengeResult) -> str:
     first = next(iter(result.broken.values()), None)
     sentence = "; ".join(filter(None, (first.detail if first else "", result.reason)))
     if last_words := find_last_words(result.evidence.output):
-        sentence += f" (lo último que imprimió: «{console.clean(last_words)}»)"
+        sentence += f" (lo último que imprimió: «{console.clean(masked(last_words))}»)"
     return sentence

@@ -1,12 +1,13 @@
 """Check a program against the stages of `kit.py build`."""
 
 import math
-from collections.abc import Callable
-from contextlib import suppress
+from collections.abc import Callable, Iterable
+from contextlib import AbstractContextManager, suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 
 from terminal import console
+from common.exchange import EXCHANGE, declare_exchange
 from tools.judge import address, guard, stage_rules, submission
 from tools.judge._course_stages import COURSE_STAGES
 from tools.judge._driver import (
@@ -23,6 +24,7 @@ from tools.judge.results import BuildResult, Conduct, StageFailure, StageResult,
 from tools.judge.sandbox import SharedVhost
 from tools.judge.stages import (
     STAGES,
+    START_TIMEOUT_S,
     STEP_TIMEOUT_S,
     MachineBusy,
     Scenario,
@@ -98,12 +100,38 @@ class StageJudge:
                 break
         return result
 
+    def observe_start(self, exchanges: Iterable[str] = (EXCHANGE,)) -> Conduct:
+        """Start the program where these exchanges exist, only to see what it asks for."""
+        with self._open_harness(SharedVhost(self.url)) as harness:
+            for name in exchanges:
+                declare_exchange(harness.channel(), name)
+            harness.start_program()
+            _wait_until_it_consumes(harness)
+            return observe_conduct(harness, has_worked=False)
+
+    def _observe_failure(self, harness: Harness, number: int) -> Conduct:
+        """See what kind of program has failed. A refusal may have hidden that."""
+        if harness.proxy.accepted:
+            _wait_until_it_consumes(harness)
+        conduct = observe_conduct(harness, has_worked=number > FIRST_EVENT_STAGE)
+        if harness.proxy.refusal and not (conduct.consumes or conduct.reads_dead_letters):
+            is_declared = {EXCHANGE: False} | harness.history.exchanges
+            needed = [name for name in is_declared if name and not is_declared[name]]
+            harness.program.kill_and_wait()
+            again = self.observe_start(name for name in needed if not name.startswith("amq."))
+            if again.consumes or again.is_other_program:
+                return replace(again, exit_code=conduct.exit_code)
+        return conduct
+
+    def _open_harness(self, sandbox: SharedVhost) -> AbstractContextManager[Harness]:
+        is_guarded = bool(self.launch) and guard.is_guarded(self.command, self.file)
+        return open_harness(
+            sandbox, EffectsFileReader, self.command, self.file, self.launch, is_guarded=is_guarded
+        )
+
     def _run_stage_once(self, number: int, max_idle_s: float) -> StageResult:
         sandbox = SharedVhost(self.url)
-        is_guarded = bool(self.launch) and guard.is_guarded(self.command, self.file)
-        with open_harness(
-            sandbox, EffectsFileReader, self.command, self.file, self.launch, is_guarded=is_guarded
-        ) as harness:
+        with self._open_harness(sandbox) as harness:
             harness.history.is_of_course = is_judged_as_course_consumer(self.file, self.course)
             harness.prepare_sandbox()
             sandbox.add_other_subscriber(harness.recorder.on_other_subscriber_message)
@@ -116,7 +144,7 @@ class StageJudge:
                 return StageResult(unchecked=str(reason))
             refused = harness.explain_refused_connection()
             is_failed_hand_in = self.launch and (broken or refused)
-            conduct = _observe_to_the_end(scenario, number) if is_failed_hand_in else Conduct()
+            conduct = self._observe_failure(harness, number) if is_failed_hand_in else Conduct()
             if refused:
                 return StageResult(StageFailure(number, "cannot run", refused), conduct=conduct)
             if not broken and number == len(STAGES):
@@ -188,14 +216,16 @@ class StageJudge:
         return StageFailure(number, broken.rule, reason, evidence)
 
 
-def _observe_to_the_end(scenario: Scenario, number: int) -> Conduct:
-    """Let a program that has broken a rule finish its start, which shows whether it consumes."""
-    harness = scenario.harness
+def _wait_until_it_consumes(harness: Harness) -> None:
+    """Let a program finish its start, whatever rule it breaks."""
+
+    def has_finished() -> bool:
+        is_idle = harness.proxy.accepted and harness.idle_s > STEP_TIMEOUT_S
+        return bool(harness.history.requested_queues or is_idle)
+
     harness.on_poll = lambda: None
-    if harness.proxy.accepted and not harness.history.requested_queues:
-        with suppress(ProgramEnded, SizeLimitExceeded):
-            harness.wait(lambda: harness.history.requested_queues, STEP_TIMEOUT_S)
-    return observe_conduct(harness, has_worked=number > FIRST_EVENT_STAGE)
+    with suppress(ProgramEnded, SizeLimitExceeded):
+        harness.wait(has_finished, START_TIMEOUT_S)
 
 
 def _explain_wrong_exchange(harness: Harness, broken: Violation) -> Violation:
