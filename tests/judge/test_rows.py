@@ -140,6 +140,7 @@ def test_a_copy_of_the_kit_from_windows_has_jobs_only_for_what_its_student_has_c
     for student in "ana", "leo":
         write(tmp_path / student, files | {"ecomarket/__init__.py": "A = 1"})
     changed = {"leo/analytics_consumer.py": edited("analytics_consumer.py")}
+    changed["leo/docs/coupon_consumer.py"] = edited("docs/coupon_consumer.py")
     assert [*found(tmp_path, changed)] == ["ana", *changed]
 
 
@@ -285,7 +286,7 @@ def test_one_consumer_of_the_workshop_goes_by_stages_unless_it_reads_the_challen
         {"ana/app/reto4.py": "from .ajustes import A\n", "ana/app/ajustes.py": "A = 1"},
         {"ana/v2.0/email/reto4.py": "open('datos/a.txt')\n", "ana/v2.0/datos/a.txt": ""},
         {"ana/reto4.py": "from ecomarket import A\n", "ana/ecomarket.py": "A = 1"},
-        {"reto4.py": "from common import PermanentError\n", "common.py": "", "reto4_leo.py": ""},
+        {"reto4.py": "from common import PermanentError\n", "common.py": "", "leo.py": ""},
     ],
     ids=["as a module", "from above", "its own ecomarket.py", "a classmate's common.py"],
 )

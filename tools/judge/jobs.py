@@ -20,6 +20,7 @@ from tools.lessons.excerpts import SCRIPTS
 
 CHALLENGE_IN_NAME = re.compile(r"(?<![^\W\d_])reto[ _-]*0?([1-7])(?![0-9])", re.IGNORECASE)
 KIT_SCRIPTS = *SCRIPTS, "users_service.py"
+WORKSHOP_TEMPLATE = "docs/coupon_consumer.py"
 KIT_CODE = {*PACKAGES, "tools", "tests", "benchmarks"}  # in a copy of any version of the kit
 OTHER_LANGUAGES = ".go", ".cs", ".ts", ".rb", ".php", ".kt", ".rs", ".c", ".cpp"
 ENVIRONMENT_LINKS = "venv", "env", "lib64"  # «venv .» creates the last one.
@@ -102,7 +103,7 @@ class _JobFinder:
         entries = _list_entries(folder)
         subfolders = [*filter(_can_enter, entries)]
         loose = [*self._find_in_files(sorted({*entries} - {*subfolders}), folder, student=None)]
-        programs = {job.file for job in loose if not (job.skip_reason or job.is_imported)}
+        programs = {job.file for job in loose if _is_code(job.file) and not job.is_imported}
         for job in loose:
             # Each loose file may be all that somebody has handed in, except what seems to be data.
             shared_row = folder if job.skip_reason == OTHER_REASON else None
@@ -266,7 +267,7 @@ def _is_kits_own(file: Path, top: Path) -> bool:
     for folder in hand_in.list_folders(file, top):
         relative = file.relative_to(folder)
         if os.path.isfile(folder / "kit.py") and os.path.isfile(ROOT / relative):
-            if str(relative) in KIT_SCRIPTS:
+            if relative.as_posix() in (*KIT_SCRIPTS, WORKSHOP_TEMPLATE):
                 return _hash_source(file) == _hash_source(ROOT / relative)
             return relative.parts[0] in ("kit.py", "docs", "lecciones") or not _is_code(file)
     return False
