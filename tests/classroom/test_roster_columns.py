@@ -177,6 +177,7 @@ def test_name_columns_that_disagree_are_refused_in_any_order(tmp_path, header, r
         ("Alumno;Nombre;Apellidos", "Ana Muñoz Mora;ANA;MUNOZ", "Ana Muñoz Mora"),
         ("Alumno;Nombre;Apellidos", "Ana Gil;-;-", "Ana Gil"),
         ("Alumno;Nombre;Apellidos", "Ana Gil;Ana;N/A", "Ana Gil"),
+        ("Alumno;Nombre;Apellidos", "Suharto;#¡VALOR!;#¡VALOR!", "Suharto"),
         ("Alumno;Nombre;Apellidos", "Ana GilMora;Ana;Gil", "Ana GilMora"),
         ("Alumno;Nombre;Apellidos", "Minh Do;Minh;Do", "Minh Do"),
         ("Alumno;Nombre;Apellidos", "Wei Wang;伟;王", "Wei Wang"),
@@ -189,6 +190,8 @@ def test_name_columns_that_disagree_are_refused_in_any_order(tmp_path, header, r
         ("Alumno;Nombre;Apellidos", "王伟;伟;王", "王伟"),
         ("Alumno;Nombre;Apellidos", "Francisco Gil;Paco;Gil", "Francisco Gil"),
         ("Alumno;Nombre;Segundo apellido", "Ana Gil;Ana;Mora", "Ana Gil"),
+        ("Nombre;Apellidos;Last name", "Minh;Do;", "Minh Do"),
+        ("Nombre;First name;Apellidos", "Do;Do;Minh", "Do Minh"),
         ("Nombre;First name;Apellidos", "Ana;Ana Luz;Gil", "Ana Luz Gil"),
     ],
 )
@@ -199,5 +202,5 @@ def test_name_columns_that_agree_are_read_in_any_order(tmp_path, header, row, na
 
 def test_a_device_in_a_meetings_report_is_skipped_although_its_columns_disagree(tmp_path):
     header = "Nombre (nombre original),Nombre,Apellido,Duración"
-    lines = "Ana López,Ana,López,5", "Galaxy S21,Ana,López,5"
+    lines = "Ana López,Ana,López,5", "Galaxy S21,Ana,López,5", "Promedio,del,grupo,5"
     assert names_in(tmp_path, header, *lines) == ["Ana López"]
