@@ -347,6 +347,11 @@ def test_the_row_of_a_program_that_ends_has_the_line_that_says_why(table_of):
     ]
 
 
+def test_a_challenge_that_only_its_test_calls_keeps_its_row(table_of):
+    files = {"ana/reto4.py": "def main(): channel.basic_consume()", "ana/prueba.py": "import reto4"}
+    assert table_of(files)["ana/reto4.py"]["veredicto"] == "DESCONOCIDO"
+
+
 def test_a_consumer_that_another_file_imports_keeps_its_row(table_of):
     consumer = CONNECTION.replace(BIND, "pass") + 'listen("avisos", print)'
     table = table_of({"ana/avisos.py": consumer, "ana/main.py": "import avisos"})

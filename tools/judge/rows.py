@@ -33,7 +33,7 @@ def _was_put_to_the_test(job: GradingJob, result: ChallengeResult) -> bool:
 def _is_only_a_module(job: GradingJob, result: ChallengeResult) -> bool:
     """An imported file that ends with an error may be a program that could not start."""
     if job.is_named_challenge:
-        return job.is_imported and result.conduct.exit_code == 0
+        return job.is_imported and result.conduct.exit_code == 0 and not job.calls_consume
     return job.is_imported and not (job.calls_consume and result.conduct.exit_code)
 
 
