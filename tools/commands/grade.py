@@ -5,6 +5,7 @@ import random
 import textwrap
 from argparse import Namespace
 from collections import Counter
+from collections.abc import Callable
 from contextlib import ExitStack
 from itertools import count, groupby
 from pathlib import Path
@@ -200,11 +201,17 @@ def _grade_folder(
     table = ResultsCsvWriter(csv_file, RESULTS_FOLDER)
     counts: Counter[str] = Counter()
 
-    def report(path: Path, result: ChallengeResult) -> None:
+    def announce(job: GradingJob) -> None:
+        _print_title(f"{next(positions)} de {total}: {console.clean(job.file.relative_to(folder))}")
+        _print_judging_mode(job)
+
+    def report(path: Path, result: ChallengeResult, is_shared: bool) -> None:
+        if is_shared:
+            _print_title(f"Sin nota: {console.clean(path.relative_to(folder))}")
         counts[VERDICTS[result.verdict][0]] += 1
         _report_row(str(path.relative_to(folder)), result, table)
 
-    announced = [job for job in found if rows.is_announced(job)]
+    total = sum(map(rows.is_announced, found))
     positions = count(1)
     # The stages need the same broker as challenge 1, which does not kill it.
     numbers = {job.number or 1 for job in found if not job.skip_reason}
@@ -212,34 +219,39 @@ def _grade_folder(
         if any(job.number for job in found):  # the stages need no quorum queue
             _check_broker_version(broker)
         stack.enter_context(table)
-        for shared_row, group in groupby(found, key=lambda job: job.shared_row):
-            # What is not run comes first, so that Ctrl-C leaves it in its folder's row.
-            own_jobs = sorted(group, key=rows.is_announced)
-            rest = []
-            try:
-                for job in own_jobs:
-                    if rows.is_announced(job):
-                        name = console.clean(job.file.relative_to(folder))
-                        _print_title(f"{next(positions)} de {len(announced)}: {name}")
-                        _print_judging_mode(job)
-                    result = _run_job_of_folder(broker, job, seed)
-                    place = rows.choose_row(job, result)
-                    if place == "own":
-                        report(job.file, result)
-                    elif place == "shared":
-                        rest.append((job.file, result))
-                    if place != "own" and rows.is_announced(job):
-                        console.print_line(f"  {NO_OWN_ROW[place]}")
-            finally:
-                if shared_row and rest:
-                    path, result = rows.merge_rows(shared_row, rest, [job.file for job in own_jobs])
-                    _print_title(f"Sin nota: {console.clean(path.relative_to(folder))}")
-                    report(path, result)
+        for _, group in groupby(found, key=lambda job: job.shared_row):
+            _grade_group(broker, [*group], seed, announce, report)
     summary = ", ".join(f"{label}: {times}" for label, times in sorted(counts.items())) + "."
     if csv_file:
         summary += f" La tabla está en {csv_file}."
     console.print_line(f"\n{summary}")
     return cli.EXIT_OK
+
+
+def _grade_group(
+    broker: DisposableBroker | str,
+    group: list[GradingJob],
+    seed: int,
+    announce: Callable[[GradingJob], None],
+    report: Callable[[Path, ChallengeResult, bool], None],
+) -> None:
+    """Grade the jobs that may share a row, and report that row last, also after Ctrl-C."""
+    rest = []
+    try:
+        for job in sorted(group, key=rows.is_announced):  # What is only named comes first.
+            if is_announced := rows.is_announced(job):
+                announce(job)
+            result = _run_job_of_folder(broker, job, seed)
+            place = rows.choose_row(job, result)
+            if place == "own":
+                report(job.file, result, False)
+            elif is_announced:
+                console.print_line(f"  {NO_OWN_ROW[place]}")
+            if place == "shared":
+                rest.append((job.file, result))
+    finally:
+        if rest and (folder := group[0].shared_row):
+            report(*rows.merge_rows(folder, rest, [job.file for job in group]), True)
 
 
 def _run_job_of_folder(

@@ -52,7 +52,7 @@ def parse_with_local_imports(file: Path) -> list[ParsedModule]:
     modules = []
     for module in filter(None, map(parse_module, files)):
         modules.append(module)
-        for name in set(imported_module_paths(module.tree)).intersection(PACKAGES):
+        for name in set(_imported_module_paths(module.tree)).intersection(PACKAGES):
             if has_kit(folder) or not any(
                 map(os.path.exists, (folder / name, folder / f"{name}.py"))
             ):
@@ -88,7 +88,7 @@ def _find_python_imports(module: ParsedModule, root: Path) -> Iterator[Path]:
     if "sys.path" in module.text:  # Any folder that it names may be there.
         names = [name for name in QUOTED_PATH.findall(module.text) if name[0] not in "./"]
         bases += filter(os.path.isdir, [base / name for base in bases for name in names])
-    for name in dict.fromkeys(imported_module_paths(module.tree)):
+    for name in dict.fromkeys(_imported_module_paths(module.tree)):
         package = name.partition("/")[0]
         for base in bases:
             is_standard = base == root and package in LIBRARIES
@@ -98,7 +98,7 @@ def _find_python_imports(module: ParsedModule, root: Path) -> Iterator[Path]:
                 )
 
 
-def imported_module_paths(tree: ast.Module) -> Iterator[str]:
+def _imported_module_paths(tree: ast.Module) -> Iterator[str]:
     """Yield the relative path of each module that the tree may import.
 
     For `from a.b import c`, these are "a", "a/b" and "a/b/c".

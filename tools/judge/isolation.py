@@ -28,7 +28,7 @@ INHERITED = (
     *("PROGRAMFILES", "PROGRAMDATA", "PROCESSOR_ARCHITECTURE", "NUMBER_OF_PROCESSORS"),
 )
 PRIVATE_FOLDERS = "HOME", "USERPROFILE", "APPDATA", "LOCALAPPDATA", "TMPDIR", "TEMP", "TMP"
-KIT_MODULES = *PACKAGES, *SCRIPTS, "users_service.py"
+KIT_SCRIPTS = *SCRIPTS, "users_service.py"
 NODE_TIMEOUT_S = 30
 # These lines end the copy of a topology, because the judge's events have no routing key.
 USE_FANOUT = """
@@ -116,7 +116,7 @@ class IsolatedCopy:
         """Copy the kit's modules, because the originals would read the teacher's .env."""
         (kit := self._work / "kit").mkdir()
         folders = [*map(self._copy_of, self._launch.folders)]
-        for name in KIT_MODULES:
+        for name in *PACKAGES, *KIT_SCRIPTS:
             original = config.ROOT / name
             own = [folder / name for folder in folders]
             if original.is_dir():

@@ -16,10 +16,9 @@ from terminal.config import ROOT
 from terminal.namesakes import PACKAGES
 from tools.judge import hand_in, submission
 from tools.judge._modules import find_imports
-from tools.lessons.excerpts import SCRIPTS
+from tools.judge.isolation import KIT_SCRIPTS
 
 CHALLENGE_IN_NAME = re.compile(r"(?<![^\W\d_])reto[ _-]*0?([1-7])(?![0-9])", re.IGNORECASE)
-KIT_SCRIPTS = *SCRIPTS, "users_service.py"
 WORKSHOP_TEMPLATE = "docs/coupon_consumer.py"
 KIT_CODE = {*PACKAGES, "tools", "tests", "benchmarks"}  # in a copy of any version of the kit
 OTHER_LANGUAGES = ".go", ".cs", ".ts", ".rb", ".php", ".kt", ".rs", ".c", ".cpp"

@@ -64,9 +64,9 @@ def merge_rows(
     """
     if len(rest) == 1:
         file, result = rest[0]
-        return file, replace(
-            result, verdict="ungraded"
-        ) if result.conduct.is_other_program else result
+        if result.conduct.is_other_program:
+            result = replace(result, verdict="ungraded")
+        return file, result
     reasons = {file: summarize_result(result) for file, result in rest}
     below = defaultdict(list)  # by subfolder, the reason of each of its files
     for file in files:

@@ -90,9 +90,10 @@ class StageJudge:
 
     def check_stage(self, number: int, max_idle_s: float = math.inf) -> StageResult:
         """Check one stage. `max_idle_s` gives a quicker answer, which may be unfair."""
-        if self.file and not self.launch:  # A hand-in has been looked at, and it gets a guard.
+        if self.file and not self.launch:  # `grade` checks a hand-in before it makes the judge.
             reason = submission.explain_why_cannot_run(self.file)
-            if reason := reason or address.explain_hard_coded_address(self.file):
+            reason = reason or address.explain_hard_coded_address(self.file)
+            if reason:
                 return StageResult(StageFailure(number, "cannot run", reason))
         for _ in range(MAX_RUNS):
             result = self._run_stage_once(number, max_idle_s)
