@@ -192,7 +192,7 @@ class Consumer(Subscriber):
 
     def run_handler(self, delivery: Delivery, handler: Callable, before: Callable | None) -> Any:
         """Do the work of once() for an event of its types, and return the line to print."""
-        event = decode(delivery.body, delivery.properties)
+        event = decode(delivery.body, delivery.properties, delivery.routing_key)
         delivery.event = event
         delivery.event_id = event.id
         if event.type not in self._types:

@@ -9,7 +9,7 @@ from typing import cast
 from common import dead_letters
 from common.errors import ConfigError
 from common.exchange import DEAD_LETTER_QUEUE, retry_delay_s
-from common.history import cut, journey_of, kept_headers
+from common.history import cut, journey_of, kept_headers, routing_key_of
 from common.plumbing.channels import Connection
 from common.settings import Settings
 from ecomarket import CONSUMERS
@@ -82,7 +82,7 @@ class DeadLetter(dead_letters.DeadLetter):
     @cached_property
     def event(self) -> Event:
         try:
-            return decode(self.body, self.properties)
+            return decode(self.body, self.properties, routing_key_of(self.headers))
         except MalformedEvent:
             if self.is_of_kit or self.error_type == MalformedEvent.__name__:
                 return Event("", "evento inválido", "")

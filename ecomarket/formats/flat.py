@@ -123,21 +123,40 @@ def id_of(content: dict, properties) -> str:
     return ""
 
 
-def user_of(content: dict, properties) -> tuple[str, str, str]:
+def is_complete(content: dict) -> bool:
+    """Return whether the body itself states the event's type and its id. Raises MalformedEvent."""
+    return all(value_of(content, name) is not None for name in ("event_type", "event_id"))
+
+
+def user_of(content: dict, properties, routing_key: str) -> tuple[str, str, str]:
     """Return the id, name and e-mail address of a new user. Raises MalformedEvent."""
     if not _find_keys_for_field(content, "event_type"):
         # Its patterns would slow down the start of every script.
         from ecomarket.formats import type_labels  # noqa: PLC0415
 
-        type_labels.refuse_other_type(content, properties)
+        type_labels.refuse_other_type(content, properties, routing_key)
+    user_id = _read_user_id(content)
+    user = name_and_address_of(content)
+    if not user_id or user["email"] is None:
+        _refuse_nested_user(content)
     if not id_of(content, properties):
         raise MalformedEvent(_NO_ID)
-    user_id = _read_user_id(content)
     if not user_id:
         raise MalformedEvent("falta el id del usuario: user_id o id")
-    user = name_and_address_of(content)
     fields.check(content | user, _USER_FIELD_RULES)
     return user_id, user["nombre"], user["email"]
+
+
+def _refuse_nested_user(content: dict) -> None:
+    """Raise MalformedEvent if a field of the user is only inside an object, such as `data`."""
+    for name in ("user_id", "email"):
+        for key, inner in content.items():
+            is_inside = isinstance(inner, dict) and _find_keys_for_field(inner, name)
+            if is_inside and value_of(content, name) is None:
+                raise MalformedEvent(
+                    f"los campos del usuario están dentro de {fields.shown(key)}, y un evento plano"
+                    f" los lleva junto a event_type; cómo se escribe un evento: {PAGE}"
+                )
 
 
 def name_and_address_of(content: dict) -> dict[str, Any]:

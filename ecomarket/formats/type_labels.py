@@ -23,33 +23,47 @@ _CHANGE = (
     "deleted?|removed?|updated?|deactivated?|disabled"
     "|(?:borrad|eliminad|actualizad|modificad|desactivad)[oa]|dadodebaja"
 )
-# These values are no sign-up under any label, not even under `name`, `subject` or `status`.
+# These values are no sign-up, not even under a label such as `name` or `subject`.
 _OTHER_TYPE = re.compile(
     f"(?:.*(?:{_USER}))?(?:{_CHANGE})(?:event)?(?:v[0-9]+)?|(?:{_CHANGE}|baja(?:de)?)(?:{_USER})"
 )
+# A participle alone may describe any option of a new user, as in "newsletter": "disabled". It is
+# about the user only under one of these labels. A verb, such as "delete", describes no option.
+_PARTICIPLE = re.compile(f"(?=.*(?:ed|d[oa]|baja)$)(?:{_CHANGE})")
+_STATUS_LABELS = "status", "state", "estado"
 _FLAG = re.compile(f"(?:is)?(?:{_CHANGE})")  # such as "deleted": true
 _METADATA = re.compile("meta|metadata|metadatos|headers?|cabeceras?|contexto?")
 _MAX_TYPE_LENGTH = 255  # as in the AMQP property
 
 
-def refuse_other_type(content: dict, properties) -> None:
-    """Raise MalformedEvent if the body or the properties may name a type that is no sign-up."""
+def refuse_other_type(content: dict, properties, routing_key: str) -> None:
+    """Raise MalformedEvent if a part of the message may name a type that is no sign-up."""
     for place, label, value in _labelled_values(content, properties):
         if isinstance(value, bytes):  # Some clients write a header so.
             value = value.decode(errors="replace")
         if _names_other_type(plain_type(label), value):
-            raise MalformedEvent(
-                f"{place} {shown(label)} es {shown(value)}, y sin event_type no se sabe si el"
-                f' evento es un alta: añade "event_type", con "{USER_CREATED}" o con su tipo'
-            )
+            raise _doubt_about(f"{place} {shown(label)}", value)
+    # pika leaves a key that is not UTF-8 as bytes.
+    if _OTHER_TYPE.fullmatch(plain_type(str(routing_key))):
+        raise _doubt_about("la clave de enrutamiento", routing_key)
+
+
+def _doubt_about(place: str, value: object) -> MalformedEvent:
+    return MalformedEvent(
+        f"{place} es {shown(value)}, y sin event_type no se sabe si el evento es un alta:"
+        f' añade "event_type", con "{USER_CREATED}" o con su tipo'
+    )
 
 
 def _names_other_type(label: str, value: object) -> bool:
     text = str(value)[:_MAX_TYPE_LENGTH]
     if value in (None, "") or canonical_type(text) == USER_CREATED:
         return False
-    is_flag = value is True and _FLAG.fullmatch(label)
-    return bool(is_flag or _LABEL.fullmatch(label) or _OTHER_TYPE.fullmatch(plain_type(text)))
+    if _LABEL.fullmatch(label) or (value is True and _FLAG.fullmatch(label)):
+        return True
+    if _PARTICIPLE.fullmatch(plain := plain_type(text)):
+        return label in _STATUS_LABELS
+    return bool(_OTHER_TYPE.fullmatch(plain))
 
 
 def _labelled_values(content: dict, properties) -> Iterator[tuple[str, str, object]]:

@@ -3,8 +3,12 @@
 An event is not processed twice, because its row is written in the same transaction as its effect
 (common/ledger/sqlite.py). No row is ever deleted.
 
-A row has the event's key, the time, and a checksum of the person whom the event is about. The key
-is Event.key, followed by the ledger's scope if it has one. A key that is a UUID takes 16 bytes.
+A row has the event's key, the time, and in `person` a checksum of what the event says
+(checksums.py). The key is Event.key, followed by the ledger's scope if it has one. A key that is a
+UUID takes 16 bytes.
+
+A flat sign-up that lacks its event_type or its event_id may be any event about its user, or the
+same one under a new message_id. So it takes a second row, whose key stands for that user.
 
 A row that was stored before format 10 has no person, so its event is done whoever it is about.
 The fraction of its done_at says for whom else it is done:
@@ -18,8 +22,6 @@ The fraction of its done_at says for whom else it is done:
 
 import sqlite3
 import time
-import unicodedata
-import zlib
 from collections.abc import Callable
 from contextlib import closing, suppress
 from pathlib import Path
@@ -30,6 +32,7 @@ from common.ledger.sqlite import SQLiteLedger
 from ecomarket.database import StateFile
 from ecomarket.events import Event
 from ecomarket.formats.fields import UUID, as_uuid, shown
+from ecomarket.state import checksums
 from ecomarket.state.sqlite_uri import sqlite_uri
 
 TABLE = """CREATE TABLE IF NOT EXISTS done (
@@ -38,7 +41,7 @@ _LOCK_TIMEOUT_S = 0.5  # for forget_start_at_exit()
 
 
 class ReusedId(PermanentError):
-    """An event has the id of one that is done, but another person or another type."""
+    """An event has the id of one that is done, but another person, type or data."""
 
 
 class Ledger(StateFile, SQLiteLedger):
@@ -73,26 +76,39 @@ class Ledger(StateFile, SQLiteLedger):
 
     def note(self, event: Event) -> bool:
         """Raises ReusedId."""
+        checksum = checksums.of_event(event)
+        if not event.is_complete and not self._add_row(_user_key(event, self.scope), checksum):
+            return False
         key = _row_key(event, self.scope)
         if isinstance(key, str) and self._is_done_under_another_key(event):
             return False
-        person = _person_of(event)
-        insert = "INSERT OR IGNORE INTO done VALUES (?, ?, ?)"
-        if self.execute(insert, key, int(time.time()), person).rowcount:
+        if self._add_row(key, checksum):
             return True
         [stored] = self.execute("SELECT person FROM done WHERE event_id = ?", key).fetchone()
-        if stored not in (None, person):
+        # A row of format 10 has the checksum of the person, whatever the type of its event.
+        if stored not in (None, checksum, checksums.of_person(event)):
             raise ReusedId(
-                f"el id {shown(event.id)} ya se usó con otra persona o con otro tipo de evento:"
-                " publícalo de nuevo con un id propio, y con otro user_id si también se repite"
+                f"el id {shown(event.id)} ya se usó con otra persona, otros datos u otro tipo de"
+                " evento: publícalo de nuevo con un id propio, y con otro user_id si también se"
+                " repite"
             )
         return False
 
     def knows(self, event: Event) -> bool:
-        """Return whether an event with this id has been processed."""
-        key = _row_key(event, self.scope)
-        row = self.execute("SELECT 1 FROM done WHERE event_id = ?", key).fetchone()
-        return row is not None or self._is_done_under_another_key(event)
+        """Return whether once() would not call the handler for this event."""
+        return (
+            self._has_row(_row_key(event, self.scope))
+            or (not event.is_complete and self._has_row(_user_key(event, self.scope)))
+            or self._is_done_under_another_key(event)
+        )
+
+    def _add_row(self, key: bytearray | str, checksum: int) -> bool:
+        """Return False, and add nothing, if a row has this key already."""
+        insert = "INSERT OR IGNORE INTO done VALUES (?, ?, ?)"
+        return self.execute(insert, key, int(time.time()), checksum).rowcount == 1
+
+    def _has_row(self, key: bytearray | str) -> bool:
+        return bool(self.execute("SELECT 1 FROM done WHERE event_id = ?", key).fetchone())
 
     def _is_done_under_another_key(self, event: Event) -> bool:
         """Look for a row without a person that covers the event, as the table at the top says."""
@@ -116,11 +132,11 @@ class Ledger(StateFile, SQLiteLedger):
                 db.execute(crash_loop.FORGET_SQL, [key])
 
 
-def _person_of(event: Event) -> int:
-    """Return a checksum of the event's user and type. Being signed, it takes 4 bytes in SQLite."""
-    user = f"{event.type}\n{event.user_id}\n{event.nombre.strip()}\n{event.email}"
-    plain = unicodedata.normalize("NFC", user).lower()  # An accent has two spellings in Unicode.
-    return zlib.crc32(plain.encode("utf-8", "surrogatepass")) - 2**31
+def _user_key(event: Event, scope: str) -> str:
+    """Return the key of the user's row. It begins with a line break, which no id has.
+
+    The name is left out, because a later event about the user may lack it."""
+    return f"\n{event.user_id}\n{event.email.lower()}\t{scope}"
 
 
 def _row_key(event: Event, scope: str) -> bytearray | str:

@@ -12,6 +12,7 @@ from ecomarket.dead_letters import DeadLetter
 from tests.support.time_zones import JAPAN, MEXICO, in_zone
 
 UUID = "01890a5d-ac96-774b-bcce-b302099a8057"
+LOYALTY = "loyalty_consumer_simple.py"
 ANA = {"nombre": "Ana Peña", "email": "ana@eco.com"}
 TYPED = {"event_type": "UsuarioCreado", **ANA}
 FULL = TYPED | {"event_id": "A-1", "user_id": UUID, "timestamp": "2026-10-21T23:30:00.123456"}
@@ -199,6 +200,9 @@ def test_a_type_under_another_label_is_a_dead_letter_that_names_it(label):
         {"estado": "Eliminado"},
         {"subject": "ecomarket.user.deactivated.v1"},
         {"verb": "delete"},
+        {"Status": "disabled"},
+        {"metadata": {"state": "dado de baja"}},
+        {"newsletter": "user.disabled"},
         {"asunto": "baja_de_usuario"},
         {"deleted": True},
         {"context": {"event": "UserDeleted"}},
@@ -212,6 +216,40 @@ def test_a_deletion_is_no_sign_up_under_any_label(more):
 def test_a_deletion_is_no_sign_up_under_any_header():
     with pytest.raises(events.MalformedEvent, match='la cabecera "__TypeId__"'):
         read(ANA | {"user_id": 7}, headers={"__TypeId__": "com.eco.UserDeleted"})
+
+
+@pytest.mark.parametrize(
+    "value", ["disabled", "Desactivado", "eliminada", "dado de baja", "updated"]
+)
+def test_an_option_that_is_turned_off_leaves_it_a_sign_up(value):
+    option = {"newsletter": value}
+    assert read(ANA | {"user_id": 7} | option, headers=option).type == "UsuarioCreado"
+
+
+@pytest.mark.parametrize("key", ["user.deleted", "eco.usuario.actualizado.v1", "deleted"])
+def test_a_deletion_in_the_routing_key_is_no_sign_up_unless_event_type_says_so(key):
+    with pytest.raises(events.MalformedEvent, match=f'la clave de enrutamiento es "{key}"'):
+        events.decode(json.dumps(ANA | {"user_id": 7}).encode(), None, key)
+    assert events.decode(json.dumps(FULL).encode(), None, key) == read(FULL)
+
+
+@pytest.mark.parametrize("key", ["user.created", "altas", "email_queue", b"\xff"])
+def test_another_routing_key_leaves_it_a_sign_up(key):
+    event = events.decode(json.dumps(ANA | {"user_id": 7}).encode(), None, key)
+    assert event.type == "UsuarioCreado"
+
+
+def test_a_deletion_in_the_routing_key_stays_a_dead_letter_after_a_replay(kit):
+    kit.declare()
+    with kit.channel() as channel:
+        channel.confirm_delivery()
+        for user_id, key in enumerate(["user.deleted", "user.created"]):
+            channel.basic_publish("user_events", key, json.dumps(ANA | {"user_id": user_id}))
+    kit.call_ok(LOYALTY, "--limit", "2")
+    assert "evento inválido" in kit.call_ok("dead_letter_consumer.py", "--limit", "1").stdout
+    kit.call_ok("dead_letter_consumer.py", "--replay")
+    assert '"user.deleted"' in kit.call_ok(LOYALTY, "--limit", "1").stdout
+    assert (kit.report(LOYALTY)["points"], kit.depth("dead_letter_queue")) == (100, 1)
 
 
 def test_fields_that_describe_the_user_leave_it_a_sign_up():
@@ -246,6 +284,10 @@ def test_a_bare_user_under_another_message_type_is_a_dead_letter_and_is_not_skip
         (ANA, "no trae ningún id"),
         (TYPED | {"id": None, "user_id": ""}, "no trae ningún id"),
         (TYPED | {"event_id": "A-1"}, "falta el id del usuario"),
+        (TYPED | {"event_id": "A-1", "empresa": {"id": 3}}, "falta el id del usuario"),
+        ({"event_type": "UsuarioCreado", "data": {"user_id": 7}}, 'están dentro de "data"'),
+        ({"eventType": "UsuarioCreado", "eventId": 1, "payload": FULL}, 'dentro de "payload"'),
+        ({"event_type": "UsuarioCreado", "id": 7, "data": ANA}, 'están dentro de "data"'),
         (TYPED | {"id": True}, "id es true. Debe ser un texto o un número entero"),
         (FULL | {"user_id": 1.5}, "user_id es 1.5"),
         (FULL | {"user_id": " "}, 'user_id es " "'),

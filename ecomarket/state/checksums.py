@@ -1,0 +1,40 @@
+"""The checksums by which the ledger tells a duplicate from another event with the same id.
+
+Ledgers hold them, so a change here would make dead letters of duplicates.
+"""
+
+import json
+import unicodedata
+import zlib
+
+from ecomarket.events import Event
+from ecomarket.formats import flat
+from ecomarket.formats.fields import USER_CREATED, canonical_type, plain_type
+
+
+def of_event(event: Event) -> int:
+    """Return the checksum of a sign-up's person, or of all that an event of another type says.
+
+    Of the envelope, only the type counts. The order of keys and the JSON's spelling do not."""
+    if canonical_type(event.type) == USER_CREATED:
+        return of_person(event)
+    data = flat.without(event.data, flat.ENVELOPE) if event.is_flat else event.data
+    content = json.loads(json.dumps([data, event.other_data]), parse_float=_as_number)
+    return _checksum(json.dumps([plain_type(event.type), content], sort_keys=True))
+
+
+def of_person(event: Event) -> int:
+    """Return the checksum of the event's type and user, whatever their letter case."""
+    user = f"{event.type}\n{event.user_id}\n{event.nombre.strip()}\n{event.email}"
+    return _checksum(unicodedata.normalize("NFC", user).lower())  # An accent has two spellings.
+
+
+def _as_number(text: str) -> int | float:
+    """Read 30.0 as 30, which is how JavaScript writes it."""
+    number = float(text)
+    return int(number) if number.is_integer() else number
+
+
+def _checksum(text: str) -> int:
+    """Being signed, it takes 4 bytes in SQLite."""
+    return zlib.crc32(text.encode("utf-8", "surrogatepass")) - 2**31
