@@ -1,11 +1,12 @@
 """The messages that publishers have stored and the broker has not confirmed yet.
 
---resume sends them again as they were published: to the same vhost and exchange, with the same
-routing key, properties and body
+--resume sends them again as they were published: to the same broker, vhost and exchange, with the
+same routing key, properties and body
 (https://microservices.io/patterns/data/transactional-outbox.html)."""
 
 import sqlite3
 import uuid
+from collections import Counter
 from collections.abc import Iterable, Iterator
 from contextlib import closing
 from itertools import chain
@@ -18,19 +19,22 @@ from common.publishing.message import Message, OutboxEntry
 from ecomarket import EXCHANGE, routing_key
 from ecomarket.database import StateFile, state_errors
 from ecomarket.events import Event, id_of, properties, stored
+from terminal.config import ScriptSettings
+from terminal.urls import BrokerUrl, addresses_of
 
 # The envelope is all of a message but its body. A row that was stored before format 9 has none,
-# and one from before format 10 has no vhost.
+# and one from before format 10 has no vhost. `broker` has the hosts and ports of a --url, separated
+# by commas. It is NULL for the broker of the settings, which may move to another address.
 TABLE = """CREATE TABLE IF NOT EXISTS unconfirmed
     (event_id TEXT UNIQUE NOT NULL, body BLOB NOT NULL);
 CREATE TABLE IF NOT EXISTS envelopes
     (event_id TEXT PRIMARY KEY, exchange TEXT, routing_key TEXT, properties BLOB, mandatory INTEGER,
-    vhost TEXT) WITHOUT ROWID;
+    vhost TEXT, broker TEXT) WITHOUT ROWID;
 CREATE TRIGGER IF NOT EXISTS envelope_goes_with_its_row AFTER DELETE ON unconfirmed
     BEGIN DELETE FROM envelopes WHERE event_id = old.event_id; END;"""
 
-_ROWS_AT_ONCE = 166  # SQLite before 3.32 takes at most 999 values in a statement.
-_ROWS = """SELECT event_id, body, exchange, routing_key, properties, mandatory, vhost
+_ROWS_AT_ONCE = 142  # SQLite before 3.32 takes at most 999 values in a statement.
+_ROWS = """SELECT event_id, body, exchange, routing_key, properties, mandatory, vhost, broker
     FROM unconfirmed LEFT JOIN envelopes USING (event_id)"""
 
 
@@ -44,16 +48,16 @@ class _KeptMessage(Message):
 class Outbox(StateFile):
     """The file STATE_DIR/publisher.db, which all publishers share. It raises StateError.
 
-    Attributes:
-        vhost: The name of the vhost to which this process publishes. Each new row records it, and
-            messages() leaves out the rows of other vhosts. The address is no part of it, because
-            one broker has many. With None, rows record no vhost and none is left out.
-    """
+    Until aim_at() is called, new rows record no destination, and messages() leaves none out."""
 
     def __init__(self, state_dir: Path):
         super().__init__(state_dir / "publisher.db", TABLE)
         self.add_missing_column("envelopes", "vhost", "TEXT")
+        self.add_missing_column("envelopes", "broker", "TEXT")
+        # The destination that each new row records
         self.vhost: str | None = None
+        self.broker: str | None = None
+        self._addresses: set[str] = set()  # the hosts and ports to which this process connects
         # The rows that left() has read and that no new message has taken over, by their event's id
         self._rows_read: dict[str, list[str]] = {}
         # The ids of the rows that a second message has replaced. Each may get two confirms, and the
@@ -61,6 +65,12 @@ class Outbox(StateFile):
         self._replaced_ids: set[str] = set()
         with state_errors(self.path):
             self.db.execute("PRAGMA busy_timeout = 10000")  # other publishers write in turn
+
+    def aim_at(self, settings: ScriptSettings) -> None:
+        """Say where this process publishes. messages() then leaves out the rows for elsewhere."""
+        self.vhost = BrokerUrl(settings.urls[0]).vhost
+        self._addresses = addresses_of(settings.urls)
+        self.broker = ",".join(sorted(self._addresses)) if settings.is_other_broker else None
 
     def write(self, events: Iterable[tuple[str, bytes]], confirmed: Iterable[str] = ()) -> None:
         """In one transaction, add events, as (id, body), and remove the ids that have an ack.
@@ -100,7 +110,7 @@ class Outbox(StateFile):
     def _add_under_free_id(self, message: Message) -> None:
         row = self._row_of(message)
         is_taken = row is not None or message.outbox_id in self._replaced_ids
-        while is_taken and not (row and _is_same_message(row, message, self.vhost)):
+        while is_taken and not (row and self._is_same_message(row, message)):
             # Each try of this message arrives at the same id, and so replaces the previous try.
             name = f"{message.outbox_id} {_content_of(message)}"
             message.outbox_id = str(uuid.uuid5(uuid.NAMESPACE_OID, name))
@@ -113,8 +123,17 @@ class Outbox(StateFile):
             self._insert("unconfirmed", [(message.outbox_id, message.body)])
         self._insert_envelopes([message])
 
+    def _is_same_message(self, row: tuple[Any, ...], message: Message) -> bool:
+        _, body, exchange, key, encoded, mandatory, vhost, broker = row
+        if vhost not in (None, self.vhost) or broker != self.broker:
+            return False
+        if encoded is None:  # The row has no envelope, so its id and its body are all there is.
+            return body == message.body
+        return _content(body, exchange, key, encoded, mandatory) == _content_of(message)
+
     def _insert_envelopes(self, messages: list[Message]) -> None:
-        self._insert("envelopes", [(*_envelope_of(message), self.vhost) for message in messages])
+        rows = [(*_envelope_of(message), self.vhost, self.broker) for message in messages]
+        self._insert("envelopes", rows)
 
     def _row_of(self, message: Message) -> tuple[Any, ...] | None:
         return self.db.execute(f"{_ROWS} WHERE event_id = ?", [message.outbox_id]).fetchone()
@@ -137,20 +156,32 @@ class Outbox(StateFile):
         with state_errors(self.path):
             return self.db.execute("SELECT count(*) FROM unconfirmed").fetchone()[0]
 
-    def count_other_vhosts(self) -> dict[str, int]:
-        """Return how many rows messages() leaves out, by the name of their vhost."""
-        query = "SELECT vhost, count(*) FROM envelopes WHERE vhost != ? GROUP BY vhost"
+    def count_left_out(self) -> dict[tuple[str, str], int]:
+        """Return how many rows messages() leaves out, by their vhost and their broker.
+
+        The broker is "" if it is the one to which this process connects."""
+        query = "SELECT vhost, broker, count(*) FROM envelopes GROUP BY vhost, broker"
+        counts = Counter[tuple[str, str]]()
         with state_errors(self.path):
-            return dict(self.db.execute(query, [self.vhost]))
+            for vhost, broker, count in self.db.execute(query):
+                if not self._is_for_here(vhost, broker):
+                    counts[vhost, "" if self._is_this_broker(broker) else broker] += count
+        return counts
 
     def messages(self) -> Iterator[Message]:
-        """This vhost's messages that are there now, oldest first, for ConfirmedChannel.resume()."""
+        """The messages for this destination, oldest first, for ConfirmedChannel.resume()."""
         for row in self._rows():
-            if self.vhost is None or row[-1] in (None, self.vhost):
+            if self._is_for_here(*row[-2:]):
                 yield _message_of(row)
 
+    def _is_for_here(self, vhost: str | None, broker: str | None) -> bool:
+        return self.vhost is None or (vhost in (None, self.vhost) and self._is_this_broker(broker))
+
+    def _is_this_broker(self, broker: str | None) -> bool:
+        return broker is None or not self._addresses.isdisjoint(broker.split(","))
+
     def left(self) -> Iterator[Event]:
-        """The events of all vhosts that are there now, oldest first, with their stored bytes.
+        """The events of all destinations that are there now, oldest first, with their stored bytes.
 
         If one of them is published with this outbox, the new message takes over its row."""
         for row_id, body, *_ in self._rows():
@@ -174,7 +205,7 @@ def event_id_of(message: Message) -> str:
 
 
 def _message_of(row: tuple[Any, ...]) -> Message:
-    row_id, body, exchange, key, encoded, mandatory, _ = row
+    row_id, body, exchange, key, encoded, mandatory, *_ = row
     if encoded is None:  # An earlier version has stored only the event.
         event = stored(row_id, body)
         exchange, key, mandatory = EXCHANGE, routing_key(event), True
@@ -186,15 +217,6 @@ def _message_of(row: tuple[Any, ...]) -> Message:
     message = _KeptMessage(message_id, exchange, key, body, its_properties, bool(mandatory))
     message.outbox_id = row_id
     return message
-
-
-def _is_same_message(row: tuple[Any, ...], message: Message, vhost: str | None) -> bool:
-    _, body, exchange, key, encoded, mandatory, its_vhost = row
-    if its_vhost not in (None, vhost):
-        return False
-    if encoded is None:  # The row has no envelope, so its id and its body are all there is.
-        return body == message.body
-    return _content(body, exchange, key, encoded, mandatory) == _content_of(message)
 
 
 def _content_of(message: Message) -> tuple[Any, ...]:

@@ -17,7 +17,7 @@ from terminal.console import format_number
 from terminal.sentences.causes import ADVICE
 from terminal.sentences.listening import advice_on_last_problem
 from terminal.sentences.problems import sentence
-from terminal.urls import BrokerUrl
+from terminal.urls import BrokerUrl, endpoints
 
 LINES_AT_MOST = 20  # With more events, one progress line replaces their lines.
 PROGRESS_S = 0.2
@@ -49,8 +49,8 @@ class Tally:
         self.wanted = "returned" if self._kind.get("mode") == "unroutable" else "confirmed"
         self.channel = None
         self.outbox = None
-        self._vhost = ""
-        self._other_vhosts: dict[str, int] = {}  # how many rows --resume leaves for each
+        # How many rows --resume leaves for each other vhost and broker
+        self._left_out: dict[tuple[str, str], int] = {}
         self._broke_off = False
         self._never_sent = 0  # how many of the unconfirmed events
         self._is_terminal = console.takes_escape_codes(sys.stderr)
@@ -63,13 +63,13 @@ class Tally:
     def follow(self, channel: Any, outbox: Any) -> None:
         """Take the ConfirmedChannel and the outbox that the summary reports on.
 
-        Call it before the first event, because it tells the outbox the publisher's vhost."""
+        Call it before the first event, because it tells the outbox where the events go."""
         self.channel = channel
         self.outbox = outbox
-        if hasattr(outbox, "count_other_vhosts"):  # A program's own outbox may lack it.
-            outbox.vhost = self._vhost = BrokerUrl(self.options.settings.urls[0]).vhost
+        if hasattr(outbox, "aim_at"):  # A program's own outbox may lack it.
+            outbox.aim_at(self.options.settings)
             if self.options.resume and not getattr(self.options, "rebuild", False):
-                self._other_vhosts = outbox.count_other_vhosts()
+                self._left_out = outbox.count_left_out()
         if self.options.resume:
             self.options.count = self._count_stored()
         if self.options.rate and self.options.rate < _SLOW_RATE:
@@ -136,7 +136,7 @@ class Tally:
         is_expected = kind in (None, KeyboardInterrupt) or is_refused or self._broke_off
         if is_expected or self._is_outbox_file_missing():
             self._print_totals(ended=kind is None)
-            self._print_other_vhosts()
+            self._print_left_out()
         if self._broke_off:
             console.print_error(
                 f"{sentence(error)} De lo enviado puede haberse perdido algo, y"
@@ -152,19 +152,23 @@ class Tally:
         count = getattr(self.outbox, "count", None)  # A program's own outbox may lack it.
         if not count or self._is_outbox_file_missing():
             return 0
-        return count() - sum(self._other_vhosts.values())
+        return count() - sum(self._left_out.values())
 
-    def _print_other_vhosts(self) -> None:
-        if not self._other_vhosts:
+    def _print_left_out(self) -> None:
+        if not self._left_out:
             return
-        for vhost, count in self._other_vhosts.items():
-            console.print_error(
-                f"Eventos anotados para otro vhost, «{console.clean(vhost)}»: {count}."
-            )
+        for (vhost, broker), count in self._left_out.items():
+            place = f"otro broker, {broker}, y su vhost" if broker else "otro vhost,"
+            console.print_error(console.clean(f"Eventos anotados para {place} «{vhost}»: {count}."))
+        urls = self.options.settings.urls
+        here = f"al vhost «{console.clean(BrokerUrl(urls[0]).vhost)}»"
+        flags = ["--vhost y ese nombre"] * any(not broker for _, broker in self._left_out)
+        if any(broker for _, broker in self._left_out):
+            here += f" de {endpoints(urls)}"
+            flags.insert(0, "--url y la URL de ese broker")
         console.print_error(
-            f"No se envían al vhost «{console.clean(self._vhost)}»: repite el comando con"
-            " --vhost y ese nombre o, si aquel era un error, añade --rebuild, que envía aquí"
-            " todo lo anotado."
+            f"No se envían {here}: repite el comando con {', o con '.join(flags)} o, si aquel era"
+            " un error, añade --rebuild, que envía aquí todo lo anotado."
         )
 
     def _print_totals(self, ended: bool) -> None:
@@ -181,7 +185,7 @@ class Tally:
         unconfirmed = returned + refused + unanswered
         total = self.counts["sent"] + confirmed + unconfirmed
         if not total:
-            if ended and not self._other_vhosts:  # --resume found nothing
+            if ended and not self._left_out:  # --resume found nothing
                 console.print_line("No queda nada por enviar.")
             return
         unseen = getattr(self.channel, "unanswered", ())  # the messages that `left` counts
@@ -233,7 +237,7 @@ class Tally:
         if self.wanted != "returned":
             self._print_undelivered_reasons()
         if self.counts.total() == self.counts["sent"] + self.counts[self.wanted]:
-            return EXIT_PARTLY if self._other_vhosts else EXIT_OK
+            return EXIT_PARTLY if self._left_out else EXIT_OK
         if self.counts["confirmed"] or self.counts["returned"]:
             return EXIT_PARTLY
         errors = [message.error for message in self._undelivered_messages() if message.error]

@@ -63,6 +63,14 @@ def masked(text: str) -> str:
     return re.sub(r"(://[^:\n]*):(?!\d{1,5}(?:[/\s,']|$))[^\n]*@|:(?!//)\S*@", r"\1@", text)
 
 
+def addresses_of(urls: Iterable[str]) -> set[str]:
+    """Return the host and port of each URL. This computer has one name, however it is written."""
+    return {
+        f"{LOCAL_HOSTS[0] if broker.is_local else url_host(broker.host)}:{broker.port}"
+        for broker in map(BrokerUrl, urls)
+    }
+
+
 def endpoints(urls: Iterable[str]) -> str:
     """Return the host and port of each URL, for the screen."""
     return ", ".join(f"{broker.host}:{broker.port}" for broker in map(BrokerUrl, urls))

@@ -24,7 +24,7 @@ from terminal.config._values import EVENT_FORMATS as EVENT_FORMATS
 from terminal.config._values import SMTP_PORTS as SMTP_PORTS
 from terminal.config._values import split_sender as split_sender
 from terminal.text_files import MAX_BYTES
-from terminal.urls import BrokerUrl, masked
+from terminal.urls import BrokerUrl, addresses_of, masked
 
 KitError = FatalError  # cli.run() prints it as one Spanish sentence
 ROOT = Path(__file__).resolve().parents[2]
@@ -101,6 +101,11 @@ class ScriptSettings(settings.Settings):
     def event_format(self) -> str:
         return _require_valid(self.on_use["event_format"])
 
+    @property
+    def is_other_broker(self) -> bool:
+        """Whether --url names a broker that the environment, `.env` or the default does not."""
+        return self.on_use.get("is_other_broker", False)
+
     def require(self, *properties: str) -> None:
         """Raise ConfigError now for a wrong setting that the program would read only later."""
         for name in properties:
@@ -174,6 +179,9 @@ def load(flags: dict[str, str | None] | None = None) -> ScriptSettings:
     if values["RABBITMQ_URL"] == in_file.get("RABBITMQ_URL"):
         for name in url_parts.contradicting(parts, urls[0]):
             sources.warn(f"{name} no se usa, porque RABBITMQ_URL, en .env, tiene prioridad.")
+    is_other_broker = "RABBITMQ_URL" in from_flags and addresses_of(urls).isdisjoint(
+        _addresses_without_flag(_set(in_file) | _set(exported), parts)
+    )
     management_url = read("RABBITMQ_MANAGEMENT_URL", _values.parse_management_url)
     ca_file = read("RABBITMQ_CA_FILE", parse_ca_file)
     uses_tls = any(
@@ -194,6 +202,7 @@ def load(flags: dict[str, str | None] | None = None) -> ScriptSettings:
             "management_url": management_url,
             "event_format": read("EVENT_FORMAT", _values.parse_event_format),
             "ca_file": ca_file,  # It is here for problems(), in case it is wrong and ignored.
+            "is_other_broker": is_other_broker,
         },
         own_delays=_topology.load_per_queue_retry_delays(),
     )
@@ -205,6 +214,15 @@ def load(flags: dict[str, str | None] | None = None) -> ScriptSettings:
     if url_parts.VHOST in from_flags:
         return replace(loaded, urls=_in_vhost_of_flag(urls, from_flags))
     return loaded
+
+
+def _addresses_without_flag(chosen: Mapping[str, str], parts: Mapping[str, str]) -> set[str]:
+    """Return the broker's addresses if there were no --url, or none if those settings are wrong."""
+    try:
+        text = chosen.get("RABBITMQ_URL") or url_parts.url_of(parts)
+        return addresses_of(_values.parse_urls(text))
+    except (ConfigError, ValueError):
+        return set()
 
 
 def _in_vhost_of_flag(urls: tuple[str, ...], flags: Mapping[str, str]) -> tuple[str, ...]:
