@@ -6,6 +6,9 @@ prefetched behind it would reach that limit too.
 A redelivered event may have killed a process. So each start is counted on disk before the handler
 runs. The count is deleted when the handler ends, whether it succeeds or fails, and when a person
 stops the process. The counts are in the file of an SQLiteLedger.
+
+Each crash also costs every prefetched event one delivery. So a consumer that finds a count at its
+start prefetches one event at a time, until it gets one that is no redelivery (receiver.py).
 """
 
 from collections.abc import Iterator
@@ -30,6 +33,12 @@ def key_of(delivery: Delivery, queue: str) -> str:
     import hashlib  # noqa: PLC0415  Only a redelivery needs it, and it would slow down every start.
 
     return hashlib.sha256(names + delivery.body).hexdigest()
+
+
+def has_unended_start(ledger: Any) -> bool:
+    """Return whether a process has started a redelivered event, and has not ended it."""
+    has_table = ledger.execute("SELECT 1 FROM sqlite_master WHERE name = 'kit_starts'").fetchone()
+    return bool(has_table and ledger.execute("SELECT 1 FROM kit_starts LIMIT 1").fetchone())
 
 
 @contextmanager

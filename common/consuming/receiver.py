@@ -57,6 +57,7 @@ class Receiver:
         self.queue = ""  # the retry queues are named after it, and return their messages to it
         self.source = ""  # the queue that is consumed: normally the same one
         self.prefetch_count = sys.maxsize
+        self.is_after_crash = False  # meanwhile the prefetch count is 1; crash_loop.py says why
         self.is_consuming = False
         self.traffic = TrafficMonitor()  # it shows whether a large message is on its way
         self.wake_up = InterruptibleEvent()  # setting it ends the wait in receive()
@@ -93,18 +94,32 @@ class Receiver:
         """Start consuming into a new inbox, so that nothing from an earlier channel is received."""
         inbox = Inbox(self.wake_up)
 
-        # pika calls these two on a thread of its own.
-        def on_message(*message: Any) -> None:
-            inbox.put((time.monotonic(), message))
-
         def on_cancel(_frame: object) -> None:
             reason = f"the broker ended the consumer: perhaps somebody deleted its queue{SLOW}"
             inbox.put(ChannelLost(reason, "cancelled", self.source))
 
-        channel.basic_qos(prefetch_count=self.prefetch_count)
         channel.add_on_cancel_callback(on_cancel)
-        self._consumer_tag = channel.basic_consume(self.source, on_message)
+        self._add_consumer(channel, inbox)
         self._inbox = inbox
+
+    def _add_consumer(self, channel: Channel, inbox: Inbox) -> None:
+        def on_message(*message: Any) -> None:  # pika calls this on a thread of its own
+            inbox.put((time.monotonic(), message))
+
+        channel.basic_qos(prefetch_count=1 if self.is_after_crash else self.prefetch_count)
+        self._consumer_tag = channel.basic_consume(self.source, on_message)
+
+    def _return_to_full_prefetch(self, delivery: Delivery) -> None:
+        """Replace the consumer, because one keeps the prefetch count with which it began.
+
+        The new one begins first: the broker deletes an auto-delete queue that has none.
+        """
+        if history.STREAM_OFFSET in (delivery.properties.headers or ()):
+            return  # A new consumer of a stream would begin at its end, and skip events.
+        self.is_after_crash = False
+        slow_consumer = self._consumer_tag
+        self._add_consumer(delivery.channel, self._inbox)
+        delivery.channel.basic_cancel(slow_consumer)
 
     def close(self, has_unacked: bool) -> None:
         """Return to the queue every message that has no ack, and close the connection.
@@ -177,7 +192,10 @@ class Receiver:
         if isinstance(arrival, ChannelLost):
             raise arrival
         _arrived_at, message = arrival
-        return self._build_delivery(*message)
+        delivery = self._build_delivery(*message)
+        if self.is_after_crash and not delivery.redelivered:
+            self._return_to_full_prefetch(delivery)
+        return delivery
 
     def _build_delivery(
         self, channel: Channel, method: Any, properties: pika.BasicProperties, body: bytes

@@ -266,6 +266,8 @@ class Subscriber:
             self._close()
             self._receiver.queue = queue
             self._receiver.prefetch_count = min(prefetch_count, self._limit)
+            if self._counts_starts() and self._receiver.prefetch_count != 1:
+                self._receiver.is_after_crash = crash_loop.has_unended_start(self.ledger)
         self._loop = object()
         self._loop_arguments = queue, prefetch_count
         self._active_at = time.monotonic()
@@ -391,9 +393,12 @@ class Subscriber:
             delivery.state = State.WORKED if is_done else State.SKIPPED
         return result
 
+    def _counts_starts(self) -> bool:
+        return getattr(self.ledger, "counts_starts", False)
+
     def _crash_key(self, delivery: Delivery) -> str:
         """Return the key under which the delivery's starts are counted, or "" if they are not."""
-        is_counted = delivery.redelivered and getattr(self.ledger, "counts_starts", False)
+        is_counted = delivery.redelivered and self._counts_starts()
         return crash_loop.key_of(delivery, self._receiver.queue) if is_counted else ""
 
     def current_crash_key(self) -> str:

@@ -12,11 +12,12 @@ import pika
 import pytest
 
 from terminal import cli
-from common import exchange
-from common.consuming import subscriber
+from common import Subscriber, exchange
+from common.consuming import crash_loop, subscriber
 from common.publishing import channel as publishing
 from ecomarket import events
 from ecomarket.consumer import Consumer
+from ecomarket.state.ledger import Ledger
 from terminal.config import KitError
 from terminal.sentences.listening import listen
 from terminal.sentences.problems import sentence
@@ -308,6 +309,61 @@ def starts(kit) -> list[tuple]:
     """As committed."""
     with closing(sqlite3.connect(kit.state / "loyalty.db")) as db:
         return db.execute("SELECT starts FROM kit_starts").fetchall()
+
+
+def ledger_after_a_crash(kit) -> Ledger:
+    ledger = Ledger(kit.state, "loyalty")
+    crash_loop.note_start(ledger, "an event that has killed the process")
+    return ledger
+
+
+@pytest.mark.parametrize(
+    "declaration",
+    [{"arguments": {"x-queue-type": "quorum", "x-delivery-limit": 100}}, {"auto_delete": True}],
+    ids=["quorum", "auto-delete"],
+)
+def test_after_a_crash_events_come_one_at_a_time_until_one_is_no_redelivery(kit, declaration):
+    def declare_work(channel, _settings=None):
+        channel.queue_declare("work", durable=True, **declaration)
+
+    with kit.channel() as channel:
+        declare_work(channel)
+        channel.confirm_delivery()
+        for number in range(10):
+            channel.basic_publish("", "work", str(number))
+        for _ in range(3):
+            channel.basic_get("work")
+    kit.wait_for_depth("work", 10)
+    ledger, bodies = ledger_after_a_crash(kit), []
+    with (
+        closing(ledger.db),
+        Subscriber("work", kit.settings, ledger, declare=declare_work, limit=10) as consumer,
+    ):
+        for delivery in consumer.basic_consume("work"):
+            bodies.append(int(delivery.body))
+            kit.wait_for_depth("work", 10 - len(bodies) if delivery.redelivered else 0)
+            consumer.basic_ack(delivery)
+    assert bodies == list(range(10))
+
+
+def test_after_a_crash_a_reader_of_a_stream_skips_no_event(kit):
+    class Reader(Subscriber):
+        def now_and_then(self):  # A reader of a stream gets what is published after its start.
+            if not published:
+                published.extend(kit.publish(b"%d" % number, queue="log") for number in range(5))
+
+    def declare_log(channel, _settings):
+        channel.queue_declare("log", durable=True, arguments={"x-queue-type": "stream"})
+
+    ledger, published, bodies = ledger_after_a_crash(kit), [], []
+    with (
+        closing(ledger.db),
+        Reader("log", kit.settings, ledger, declare=declare_log, limit=5, idle_timeout=5) as reader,
+    ):
+        for delivery in reader.basic_consume("log"):
+            bodies.append(int(delivery.body))
+            reader.basic_ack(delivery)
+    assert bodies == list(range(5))
 
 
 @pytest.mark.any_broker

@@ -566,6 +566,23 @@ def test_an_event_that_crashes_its_consumer_repeatedly_becomes_a_dead_letter(kit
     assert kit.depth("loyalty_queue") == 0
 
 
+@pytest.mark.slow
+def test_events_that_crash_their_consumer_make_no_dead_letter_of_those_behind_them(kit):
+    declare(kit)
+    policy = {"pattern": "^loyalty_queue$", "definition": {"delivery-limit": 9}}
+    kit.node.management.request("PUT", f"policies/{kit.vhost}/lower-limit", policy)
+    kit.call_ok("simulate_fail_publisher.py", "--mode", "crash", "--count", "2",
+                "--consumer", "loyalty")
+    publish(kit, 5)
+    for _ in range(6 + 5):  # The second event was prefetched during a crash of the first.
+        assert kit.start(LOYALTY).end() == 70
+    kit.start(LOYALTY)
+    wait_until(lambda: kit.depth("dead_letter_queue") == 2 and kit.report(LOYALTY)["accounts"] == 5,
+               "two dead letters and five accounts")
+    assert [properties.headers["x-error-type"]
+            for properties, _ in kit.messages("dead_letter_queue")] == ["CrashLoop"] * 2
+
+
 def test_eight_redeliveries_without_a_start_are_not_a_crash_loop(kit):
     publish(kit, 1)
     for _ in range(8):
