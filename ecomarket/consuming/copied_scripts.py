@@ -6,6 +6,8 @@ the same consumer.
 
 The first row of a ledger's table kit_scripts is its original, which may rename its file or its
 queue. Any other row is a copy whose events were stored before format 10, in a scope of their own.
+An original that has run only with an ephemeral queue claims nothing: the first script that runs
+with a durable one takes its place.
 """
 
 import sqlite3
@@ -25,6 +27,9 @@ from terminal.config import ROOT, TOPOLOGY_FILE
 
 TABLE = "CREATE TABLE IF NOT EXISTS kit_scripts (file TEXT, queue TEXT UNIQUE);"
 _ROWS = "SELECT file, queue FROM kit_scripts ORDER BY rowid"
+# The rowid of the original says whether it claims its name and its queue.
+_CLAIMS_NOTHING, _CLAIMS = 0, 1
+_REPLACE_ORIGINAL = "UPDATE OR IGNORE kit_scripts SET rowid = ?, file = ?, queue = ?"
 
 
 class _Script(NamedTuple):
@@ -60,10 +65,15 @@ def admit(ledger: Ledger, name: str, queue: str, is_ephemeral: bool) -> str:
             f"{queue} es la cola de {owner.name}, y {name} le quitaría sus eventos: cambia QUEUE,"
             f" en {this.place_of(queue)}, para darle su propia cola."
         )
-    first = _listed(name) if name in CONSUMERS else this
+    claim = _CLAIMS_NOTHING if is_ephemeral else _CLAIMS
+    first = (_CLAIMS, *_listed(name)[1:]) if name in CONSUMERS else (claim, *this[1:])
     ledger.execute(
-        "INSERT OR IGNORE INTO kit_scripts (rowid, file, queue) VALUES (1, ?, ?)", *first[1:]
+        "INSERT INTO kit_scripts (rowid, file, queue) SELECT ?, ?, ?"
+        " WHERE NOT EXISTS (SELECT 1 FROM kit_scripts)",
+        *first,
     )
+    if not is_ephemeral:
+        ledger.execute(f"{_REPLACE_ORIGINAL} WHERE rowid = ?", _CLAIMS, *this[1:], _CLAIMS_NOTHING)
     original, *copies = (_Script(name, *row) for row in ledger.execute(_ROWS).fetchall())
     stored_copy = next((one for one in copies if one.file == this.file or one.queue == queue), None)
     is_copy = this.file != original.file and (ROOT / original.file).exists()
@@ -79,7 +89,10 @@ def admit(ledger: Ledger, name: str, queue: str, is_ephemeral: bool) -> str:
         return (stored_copy or this).queue
     if stored_copy and queue != original.queue:
         return stored_copy.queue
-    ledger.execute("UPDATE kit_scripts SET file = ?, queue = ? WHERE rowid = 1", *this[1:])
+    if queue == original.queue:  # It has renamed only its file, so its claim stays as it is.
+        ledger.execute("UPDATE kit_scripts SET file = ? WHERE queue = ?", this.file, queue)
+    else:
+        ledger.execute(f"{_REPLACE_ORIGINAL} WHERE queue = ?", claim, *this[1:], original.queue)
     return ""
 
 
@@ -109,7 +122,8 @@ def _originals_in(state_dir: Path) -> Iterator[_Script]:
                 # With mode=ro, SQLite would leave a -shm file behind.
                 closing(sqlite3.connect(sqlite_uri(file, "mode=rw"), uri=True)) as db,
             ):
-                yield from [_Script(file.stem, *row) for row in db.execute(f"{_ROWS} LIMIT 1")]
+                rows = db.execute("SELECT file, queue FROM kit_scripts WHERE rowid = ?", [_CLAIMS])
+                yield from [_Script(file.stem, *row) for row in rows]
 
 
 def read_script_queues(ledger: Ledger) -> list[str]:

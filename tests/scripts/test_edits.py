@@ -172,6 +172,29 @@ def test_an_ephemeral_copy_and_its_original_each_do_an_event_once(edited, kit, c
     assert "procesados 1, duplicados 1" in edited.run(LOYALTY, "--limit", "2")
 
 
+@pytest.mark.parametrize("changes", [('"sms_queue"', '"push_queue"'), ('"sms"', '"push"')])
+def test_a_copy_that_has_run_only_with_an_ephemeral_queue_claims_nothing(edited, changes):
+    edited.edit(LOYALTY, *OWN_QUEUE, '"loyalty"', '"sms"', save_as="sms.py")
+    edited.edit("sms.py", *changes, save_as="look.py")
+    edited.run("look.py", "--ephemeral", "--idle-timeout", "0.1")
+    start_and_stop(edited, "sms.py")
+    edited.run("look.py", "--ephemeral", "--idle-timeout", "0.1")
+    edited.run("sms.py", "--ephemeral", "--idle-timeout", "0.1")  # It does not give its claim up.
+    assert "de look.py" in edited.run("look.py", *ONE, code=78)
+
+
+def test_two_ephemeral_scripts_of_one_name_each_do_an_event(edited, kit):
+    edited.edit(LOYALTY, *OWN_QUEUE, '"loyalty"', '"sms"', save_as="sms.py")
+    edited.edit("sms.py", '"sms_queue"', '"push_queue"', save_as="push.py")
+    consumers = []
+    for script in "sms.py", "push.py":
+        consumers.append(kit.start(str(edited.folder / script), "--ephemeral", *ONE))
+        consumers[-1].wait_for("escucha")
+    kit.publish_event()
+    for consumer in consumers:
+        assert consumer.end() == 0 and "procesados 1." in consumer.text()
+
+
 @pytest.mark.parametrize("how", ["in place", "with its file"])
 def test_a_consumer_whose_queue_is_renamed_still_knows_what_it_has_done(edited, kit, how):
     event = kit.publish_event()
@@ -221,7 +244,7 @@ def test_a_field_survives_the_outbox_the_retries_and_a_replay(edited, kit, event
     nowhere = BrokerUrl(kit.url).with_address("127.0.0.1", 9)
     user = "--level=3", "--nombre=Ana", "--email=a@eco.com", f"--format={event_format}"
     edited.run(publisher, *user, "--timeout=1", "--url", nowhere, code=69)
-    edited.run(publisher, "--resume")
+    edited.run(publisher, "--resume", "--url", f"{kit.url},{nowhere}")
     edited.edit(LOYALTY, "{event.nombre}", "{event.data['telefono']}")
     edited.run(LOYALTY, "--limit", "4")
     edited.edit(LOYALTY, "'telefono'", "'tel'")
