@@ -12,6 +12,7 @@ from terminal import cli, console
 from common import PermanentError, exchange
 from ecomarket import EXCHANGE, EXCHANGE_TYPE
 from ecomarket.consumer import Consumer
+from ecomarket.formats.times import local_zone
 
 QUEUE = "analytics_queue"
 TABLES = """
@@ -19,7 +20,8 @@ CREATE TABLE IF NOT EXISTS counters
     (kind TEXT, name TEXT, count INTEGER NOT NULL, PRIMARY KEY (kind, name))
     WITHOUT ROWID;
 """
-KINDS = {"by_type": "por tipo", "by_day": "por día", "by_domain": "por dominio"}
+KINDS = {"by_type": "por tipo", "by_day": f"por día ({local_zone()})",
+         "by_domain": "por dominio"}
 
 
 def count(event, db):

@@ -44,6 +44,11 @@ def local_day(time: str) -> str:
         return written_day(time)
 
 
+def local_zone() -> str:
+    """Return the name of this computer's zone today, such as UTC-06:00."""
+    return str(timezone(datetime.now().astimezone().utcoffset() or timedelta()))
+
+
 def written_day(time: str) -> str:
     """Return the date as it is written, whatever its zone."""
     return _parse_without_seconds(time).date().isoformat()
