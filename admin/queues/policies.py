@@ -17,7 +17,13 @@ from terminal.management import ManagementClient
 
 LENGTH_LIMITS = {"max-length": "messages_ready", "max-length-bytes": "message_bytes_ready"}
 RISKY_KEYS = ("message-ttl", "expires", "delivery-limit", *LENGTH_LIMITS)
-CLASSIC_ONLY_KEYS = ("ha-mode", "queue-mode", "queue-version")
+# A queue skips a policy that has one of these keys. They are those of capabilities/0, in RabbitMQ's
+# rabbit_quorum_queue.erl and rabbit_classic_queue.erl. A key such as ha-params needs ha-mode.
+_STREAM_KEYS = "max-age", "stream-max-segment-size-bytes", "initial-cluster-size"
+UNSUPPORTED_KEYS = {
+    "quorum": (*_STREAM_KEYS, "ha-mode", "queue-mode", "queue-master-locator"),
+    "classic": (*_STREAM_KEYS, "delivery-limit", "dead-letter-strategy", "target-group-size"),
+}
 _QUORUM_ONLY_KEYS = ("delivery-limit", "delayed-retry-type")
 STATISTICS_LAG_S = 8
 POLL_S = 0.25
@@ -86,7 +92,7 @@ def _predict_queue_policy(queue: Queue, policies: Iterable[dict]) -> dict | None
         for policy in policies
         if policy["apply-to"] in ("all", "queues", f"{queue_type}_queues")
         and re.search(policy["pattern"], queue.name)
-        and (queue_type == "classic" or not policy["definition"].keys() & CLASSIC_ONLY_KEYS)
+        and policy["definition"].keys().isdisjoint(UNSUPPORTED_KEYS[queue_type])
     ]
     return max(matching, key=lambda policy: policy["priority"], default=None)
 

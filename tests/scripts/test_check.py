@@ -8,7 +8,8 @@ from urllib.error import HTTPError
 
 import pytest
 
-from common.exchange import topology
+from admin.queues.policies import policy_settings
+from common.exchange import declare_queue, topology
 from tests.faults.cluster import Cluster
 from tests.support.dead_letters import DLQ, SCRIPT, dead_letter
 from tests.support.kit import Kit
@@ -160,6 +161,24 @@ def test_a_policy_that_the_broker_skips_for_quorum_queues_does_not_count(team, h
     put_policies(team, "dead_letter_queue", *definitions)
     checked = team.call(SETUP, "--check")
     assert checked.returncode == (0 if harm_is_skipped else 1), checked.stdout
+
+
+@pytest.mark.parametrize("queue_type", ["quorum", "classic"])
+@pytest.mark.parametrize(
+    "more",
+    [{"queue-version": 2}, {"queue-mode": "lazy"}, {"max-age": "1D"}, {"delivery-limit": 10**6}],
+    ids=str,
+)
+def test_the_policy_that_is_foreseen_for_a_queue_is_the_one_that_it_then_gets(
+    kit, queue_type, more
+):
+    kit = kit.using(queue_type=queue_type)
+    put_policies(kit, DLQ, {"message-ttl": 60_000} | more)
+    queues = topology(kit.settings, "email_queue")[:1]
+    foreseen = policy_settings(kit.node.management, kit.vhost, queues)
+    with kit.channel() as channel:
+        declare_queue(channel, *queues)
+    assert policy_settings(kit.node.management, kit.vhost, queues) == foreseen
 
 
 def test_an_operator_policy_is_named_as_one_right_after_it_is_set(team):
