@@ -2,6 +2,7 @@
 
 import os
 import re
+from collections.abc import Iterator
 from dataclasses import dataclass, field
 from difflib import get_close_matches
 from functools import cache
@@ -17,7 +18,9 @@ COMPOSE_NAMES = {"RABBITMQ_USER", "RABBITMQ_PASSWORD"}  # docker-compose.yml rea
 _SINGLE_QUOTED = re.compile(r"'((?:\\.|[^'\\])*)'", re.DOTALL)
 # A setting's name, also with a space or a hyphen for an underscore
 _KIT_NAME = re.compile(rf"\b({'|'.join(NAMES).replace('_', '[ _-]')})\b", re.IGNORECASE)
-MAX_BYTES = 1 * MB
+# It also matches without the closing brace. Otherwise each ${ would be read to the value's end.
+_VARIABLE = re.compile(r"\$\{([^}:]*)(?::-([^}]*))?(\})?")
+MAX_BYTES = 1 * MB  # of the file, and also of all its values once their variables are expanded
 _MAX_LISTED = 3  # the unused lines that the warning names
 
 
@@ -56,6 +59,7 @@ def read(folder: Path) -> Dotenv:
 
     found = Dotenv()
     values = found.values
+    size = 0  # of the values so far, in bytes
     for line in parse_stream(StringIO(text)):
         name = line.key
         value = _value_as_in_compose(line.original.string, line.value)
@@ -85,7 +89,16 @@ def read(folder: Path) -> Dotenv:
                 " si es un comentario, ponlo en otra línea."
             )
         in_single_quotes = re.match(r"[^=]*=\s*'", line.original.string)  # taken literally
-        values[name] = value if in_single_quotes else _expand_variables(value, values)
+        parts = []
+        for part in [value] if in_single_quotes else _expanded_parts(value, values):
+            parts.append(part)
+            size += len(part.encode(errors="replace"))
+            if size > MAX_BYTES:
+                raise ConfigError(
+                    f"Al sustituir los ${{…}} de su línea {number}, .env ocupa más de"
+                    f" {MAX_BYTES // MB} MB: quita las variables que se repiten unas a otras."
+                )
+        values[name] = "".join(parts)
     return found
 
 
@@ -125,20 +138,27 @@ def _line_number(line) -> int:
     return line.original.line + text[: len(text) - len(text.lstrip())].count("\n")
 
 
-def _expand_variables(value: str, earlier: dict[str, str]) -> str:
-    """Expand `${NAME}` and `${NAME:-default}`.
+def _expanded_parts(value: str, earlier: dict[str, str]) -> Iterator[str]:
+    """Yield the value in parts, with `${NAME}` and `${NAME:-default}` expanded.
 
     As in python-dotenv, the lines above take precedence over the environment. For the broker's
     login, the environment takes precedence, as in docker compose. An unknown name stays as it is,
     because it may be part of a password."""
 
     def resolve_variable(match: re.Match) -> str:
-        name, default = match.groups()
+        name, default, closing_brace = match.groups()
+        if not closing_brace:
+            return match[0]
         if name in COMPOSE_NAMES and os.environ.get(name):
             return os.environ[name]
         return earlier.get(name, os.environ.get(name, match[0] if default is None else default))
 
-    return re.sub(r"\$\{([^}:]*)(?::-([^}]*))?\}", resolve_variable, value)
+    done = 0
+    for match in _VARIABLE.finditer(value):
+        yield value[done : match.start()]
+        yield resolve_variable(match)
+        done = match.end()
+    yield value[done:]
 
 
 def warn_of_unused_lines(folder: Path, found: Dotenv) -> None:

@@ -163,6 +163,7 @@ def test_an_env_file_that_is_cut_within_a_letter_is_an_error(folder):
         ("amqp://ana:x@${CLASS}", "amqp://ana:x@aula"),
         ("amqp://ana:$x$@h", "amqp://ana:$x$@h"),
         ("amqp://ana:a${x}b@h", "amqp://ana:a${x}b@h"),
+        ("amqp://${x:${RABBITMQ_USER}${y:-@h", "amqp://${x:ana${y:-@h"),
         ("'amqp://ana:${RABBITMQ_USER}@h'", "amqp://ana:${RABBITMQ_USER}@h"),
     ],
 )
@@ -174,6 +175,27 @@ def test_a_value_in_dotenv_may_name_a_line_above_it_or_the_environment(
         f"RABBITMQ_USER=ana\nRABBITMQ_PASSWORD=pa$s\nRABBITMQ_URL={text}", encoding="utf-8"
     )
     assert config.load().urls == (expected,)
+
+
+@pytest.mark.parametrize(
+    "lines, number",
+    [
+        (["A0=xxxxxxxxxx", *(f"A{n + 1}=" + f"${{A{n}}}" * 10 for n in range(11))], 6),
+        (["A=" + "x" * 400_000, "B=" + "${A}" * 100_000], 2),
+        (["A=" + "ñ" * 100_000, *["B=${A}"] * 10], 6),
+    ],
+    ids=["each line repeats the last", "one line", "many lines"],
+)
+def test_the_limit_of_dotenv_holds_after_its_variables_are_expanded(folder, lines, number):
+    (folder / ".env").write_text("\n".join(lines), encoding="utf-8")
+    with pytest.raises(ConfigError, match=f"su línea {number}, .env ocupa más de 1 MB"):
+        config.load()
+
+
+@pytest.mark.parametrize("piece", ["${", "${a:-"])
+def test_a_long_value_of_unclosed_variables_stays_as_it_is(folder, piece):
+    (folder / ".env").write_text(f"A={piece * 150_000}", encoding="utf-8")
+    assert config.dotenv() == {"A": piece * 150_000}
 
 
 @pytest.mark.parametrize(
