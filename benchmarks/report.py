@@ -94,6 +94,8 @@ BACKLOG_TARGETS = (
     ("an outbox's memory without a broker", partial(_growth, "away", "mb"), 1.1, OF_TENTH),
     ("CPU time to send held rows", _held_cost, 2, "× rows never held"),
     ("connections to pass denied rows", _denied_connections, 2, OF_TENTH),
+    ("CPU time of `POST /users`", partial(_growth, "stored", "post_ms"), 1.25, OF_TENTH),
+    ("CPU time of `GET /health`", partial(_growth, "stored", "health_ms"), 1.25, OF_TENTH),
 )
 OF_PEER, OF_LOOP = "× the best peer", f"× {BARE_LOOP}"
 TARGETS = (

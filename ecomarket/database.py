@@ -15,6 +15,7 @@ from terminal import console
 from common.errors import PermanentError, Stopped
 from common.ledger.sqlite import LOCK_POLL_S, SharedFile
 from common.ledger.sqlite_errors import is_lock_error, reproduce_file_error
+from ecomarket.state import row_counts
 from ecomarket.state.tables import describe_column_differences, expected_and_actual_columns
 from ecomarket.state.wal import WalDatabaseFile
 from terminal.config import KitError
@@ -112,7 +113,7 @@ class Database:
                 self._path, timeout=_LOCK_TIMEOUT_S, isolation_level=None, check_same_thread=False
             )
             self._db.executescript("PRAGMA synchronous = FULL; PRAGMA fullfsync = ON;")
-            self._db.executescript(tables)
+            self._db.executescript(row_counts.SETUP_SQL + tables)
         if self._file:
             self._file.record_file_identity()
 
@@ -148,6 +149,7 @@ class Database:
         with self._lock:
             with state_errors(self._path):
                 self._require_usable_file()
+                row_counts.disable_if_file_has_triggers(self._db)
                 self._db.execute("BEGIN")
             changes_before = self._db.total_changes
             try:
@@ -174,9 +176,9 @@ class Database:
             self._require_usable_file()
 
     def count(self, table: str) -> int:
-        """Return the number of rows of a table. Call it in a transaction."""
+        """Return the number of rows, at the same cost for any number. Call it in a transaction."""
         with self._lock:
-            return self._db.execute(f'SELECT count(*) FROM "{table}"').fetchone()[0]
+            return row_counts.count_rows(self._db, table)
 
     def _require_usable_file(self) -> None:
         """Raise StateError if the file is closed or gone.

@@ -222,6 +222,17 @@ def test_the_counts_follow_the_service_a_rollback_and_another_program(database, 
         assert_counts(4 + waiting, waiting)
 
 
+def test_neither_a_request_nor_a_report_counts_a_table_again(database):
+    statements = []
+    with database.transaction() as db:
+        db.set_trace_callback(statements.append)
+    with database:
+        for users in range(3):
+            assert users_service.report(database) == {"users": users, "waiting": users}
+            users_service.register(database, events.user_created("Ana", new_address()))
+    assert sum("count(*)" in statement for statement in statements) == len(["users", "outbox"])
+
+
 def test_a_request_takes_sqlite_as_many_steps_with_many_users_as_with_few(database):
     def count_steps() -> int:
         steps = []
