@@ -14,7 +14,7 @@ from typing import Any
 from admin.dead_letters import _exact_json, export, safe_reading
 from admin.dead_letters._body_edits import build_control_values
 from admin.dead_letters._json_objects import BadLine
-from admin.dead_letters.lines import Key, Line, Lines
+from admin.dead_letters.lines import Line, Lines
 from common.history import EDITED, now
 from ecomarket.dead_letters import DeadLetter
 from ecomarket.formats.cloudevents import attributes_in
@@ -26,6 +26,8 @@ MAX_ATTRIBUTE_BYTES = 2000  # for the edited ones together, as all headers share
 _SENT_FIELDS = "attributes", "content_encoding"
 # A line with an edit of one of these matches no dead letter, and is reported as such.
 _KEY_FIELDS = "id", "consumer", "failed_at", "body_checksum"
+# Between the two passes, a quorum queue raises these headers and sorts all the others.
+_DELIVERY_COUNTS = dict.fromkeys(("x-delivery-count", "x-acquired-count"))
 _BLANK: tuple[Any, ...] = None, "", [], {}
 # What earlier versions exported for a dead letter for which this one writes something else
 _EARLIER_VALUES = {
@@ -44,8 +46,7 @@ def read_and_check(options: Namespace) -> Lines:
     try:
         with safe_reading.opened(options.settings) as dead_letters:
             for found in dead_letters:
-                if (key := export.key_of(found)) in lines:
-                    _correct(found, lines, key)
+                _correct(found, lines)
         for line in lines.surplus():
             if not lines.is_seen(line.key, _digest(line.body, line.fields)):
                 raise BadLine(line.number, "corrige un mensaje que se repite más abajo")
@@ -55,21 +56,33 @@ def read_and_check(options: Namespace) -> Lines:
     return lines
 
 
-def apply(lines: Lines, found: DeadLetter) -> bytes:
-    """Give a dead letter the properties of its line, and return the body to send."""
+def apply(lines: Lines, found: DeadLetter) -> bytes | None:
+    """Give a dead letter the properties of its line. Return the body, or None if it has no line."""
+    if lines.take_if_unedited(_fingerprint(found)):
+        return found.body
     try:
-        return _correct(found, lines, export.key_of(found))
+        return _correct(found, lines)
     except BadLine as error:  # Another program held this dead letter during read_and_check().
         raise export.EditError(
             f"La línea {error.number} no vale: {error.why}. Corrígela y repite el comando."
         ) from None
 
 
-def _correct(found: DeadLetter, lines: Lines, key: Key) -> bytes:
-    line = lines.pop(key)
+def _correct(found: DeadLetter, lines: Lines) -> bytes | None:
+    key = export.key_of(found)
+    if (line := lines.find(key)) is None:
+        return None
+    if line.key == key and not line.shares_key and export.is_as_exported(line.fields, found):
+        if line.body == found.body:
+            lines.take_as_unedited(line, _fingerprint(found))
+        else:
+            lines.take(line)
+        return line.body
+    lines.take(line)
     original = export.exported_fields(found)
-    lines.mark_seen(line.key, _digest(found.body, original))
-    lines.mark_seen(line.key, _digest(line.body, line.fields))
+    if line.shares_key:
+        lines.mark_seen(line.key, _digest(found.body, original))
+        lines.mark_seen(line.key, _digest(line.body, line.fields))
     try:
         _correct_properties(found, line.fields, original)
     except MalformedEvent as error:
@@ -86,6 +99,13 @@ def _correct(found: DeadLetter, lines: Lines, key: Key) -> bytes:
             " body_json, attributes o content_encoding",
         )
     return line.body
+
+
+def _fingerprint(found: DeadLetter) -> int:
+    """Return a number by which the second pass knows a dead letter without parsing its body."""
+    sent = found.properties
+    headers = frozenset(map(repr, (found.headers | _DELIVERY_COUNTS).items()))
+    return hash((found.digest, sent.type, sent.content_type, sent.content_encoding, headers))
 
 
 def _digest(body: bytes, fields: dict[str, Any]) -> bytes:

@@ -66,6 +66,8 @@ def normalize_time(time: str) -> str:
     A tool may write the same moment in another zone, or with more or fewer decimals."""
     if match := _TIME.fullmatch(time):
         clock, decimals, zone = match.groups("")
+        if (clock[10], len(decimals), zone) == ("T", 3, "Z"):
+            return time
         with suppress(ValueError, OverflowError):
             zone = "+00:00" if zone in ("", "Z") else f"{zone[:3]}:{zone[-2:]}"
             moment = datetime.fromisoformat(f"{clock}.{decimals[:3]:0<3}{zone}")
@@ -111,14 +113,27 @@ def exported_fields(dead_letter: DeadLetter) -> dict:
     return json.loads(_serialize_dead_letter(dead_letter))
 
 
-def _serialize_dead_letter(dead_letter: DeadLetter) -> str:
+def is_as_exported(fields: dict, dead_letter: DeadLetter) -> bool:
+    """Return True only if a line has no edit outside its body and its checksum."""
+    own = _plain_fields(dead_letter)
+    if not all(isinstance(value, str) for value in own.get("attributes", {}).values()):
+        return False  # JSON changes some other types of AMQP.
+    ignored = dict.fromkeys((*BODY_FIELDS, "body_checksum"))
+    return fields | ignored == own | ignored
+
+
+def _plain_fields(dead_letter: DeadLetter) -> dict:
     fields = dead_letter.as_json()
     # What read() needs for a body that is no event by itself
     if dead_letter.properties.content_encoding:
         fields["content_encoding"] = dead_letter.properties.content_encoding
     if attributes := cloudevents.attributes_in(dead_letter.headers):
         fields["attributes"] = attributes
+    return fields
 
+
+def _serialize_dead_letter(dead_letter: DeadLetter) -> str:
+    fields = _plain_fields(dead_letter)
     simple_body = _parse_body_if_lossless(dead_letter)
     body = simple_body or _parse_body_as_object(dead_letter)
     if (checksum := _body_checksum(dead_letter, body)) is not None:

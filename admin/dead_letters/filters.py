@@ -3,38 +3,47 @@
 import itertools
 from argparse import Namespace
 from collections.abc import Iterator
+from typing import TypeVar
 
 from terminal import cli, console
-from admin.dead_letters.export import key_of
-from admin.dead_letters.lines import Lines
 from ecomarket.dead_letters import DeadLetter, DeadLetters
+
+T = TypeVar("T")
 
 
 def chosen(
-    dead_letters: DeadLetters, options: Namespace, keys: Lines | None = None, every: bool = False
+    dead_letters: DeadLetters, options: Namespace, every: bool = False
 ) -> Iterator[DeadLetter]:
     """Yield the dead letters that the flags choose, no faster than --rate.
 
-    If the filters match none of the dead letters, print how many were read. With `keys`, yield only
-    those that it holds. `every` is for the pass after a question: it ignores --limit, and does not
-    print that number again."""
+    `every` is for the pass after a question: it ignores --limit, and prints nothing."""
+    return limited(matching(dead_letters, options, every), dead_letters, options, every)
 
-    def matching() -> Iterator[DeadLetter]:
-        total = skipped = 0
-        for found in dead_letters:
-            total += 1
-            if not wanted(found, options):
-                skipped += 1
-            elif keys is None or key_of(found) in keys:
-                yield found
-        if total and skipped == total and not every:
-            console.print_notice(
-                f"Mensajes fallidos leídos: {total}, y ninguno coincide con el filtro. Para ver sus"
-                " errores, usa --summary sin filtros."
-            )
 
-    limited = itertools.islice(matching(), None if every else options.limit)
-    return cli.paced(limited, options.rate, dead_letters.sleep)
+def matching(
+    dead_letters: DeadLetters, options: Namespace, quiet: bool = False
+) -> Iterator[DeadLetter]:
+    """Yield the dead letters that pass the filters. If none does, print how many were read."""
+    total = skipped = 0
+    for found in dead_letters:
+        total += 1
+        if wanted(found, options):
+            yield found
+        else:
+            skipped += 1
+    if total and skipped == total and not quiet:
+        console.print_notice(
+            f"Mensajes fallidos leídos: {total}, y ninguno coincide con el filtro. Para ver sus"
+            " errores, usa --summary sin filtros."
+        )
+
+
+def limited(
+    items: Iterator[T], dead_letters: DeadLetters, options: Namespace, every: bool = False
+) -> Iterator[T]:
+    """Apply --rate and, unless `every` is true, --limit."""
+    first = itertools.islice(items, None if every else options.limit)
+    return cli.paced(first, options.rate, dead_letters.sleep)
 
 
 def wanted(found: DeadLetter, options: Namespace) -> bool:

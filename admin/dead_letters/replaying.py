@@ -8,7 +8,7 @@ from typing import Any
 
 from terminal import console
 from admin.dead_letters import corrections
-from admin.dead_letters.filters import chosen
+from admin.dead_letters.filters import limited, matching
 from admin.dead_letters.outcomes import Outcomes
 from admin.queues.status import depth
 from common import ACK, TIMEOUT, connect
@@ -36,8 +36,7 @@ class Replay:
 
     def choose(self, dead_letters: DeadLetters) -> Iterator[tuple[DeadLetter, bytes]]:
         """Yield each dead letter to replay, with its own body or the one from --from."""
-        for found in chosen(dead_letters, self._options, self._edited):
-            body = found.body if self._edited is None else corrections.apply(self._edited, found)
+        for found, body in limited(self._with_bodies(dead_letters), dead_letters, self._options):
             outcome = self._why_not(found, self._options)
             selector = selector_of(found.error_type, found.error_message)
             if selector and outcome in (None, "would_replay"):
@@ -45,6 +44,12 @@ class Replay:
             if outcome:
                 self._outcomes.add(found, outcome)
             else:
+                yield found, body
+
+    def _with_bodies(self, dead_letters: DeadLetters) -> Iterator[tuple[DeadLetter, bytes]]:
+        for found in matching(dead_letters, self._options):
+            body = found.body if self._edited is None else corrections.apply(self._edited, found)
+            if body is not None:
                 yield found, body
 
     @contextmanager

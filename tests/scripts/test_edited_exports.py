@@ -4,11 +4,12 @@ import json
 import tracemalloc
 from datetime import datetime, timezone
 from decimal import Decimal
+from unittest.mock import Mock
 
 import pika
 import pytest
 
-from admin.dead_letters import _json_objects, export
+from admin.dead_letters import _json_objects, corrections, export
 from ecomarket.dead_letters import DeadLetter
 from tests.support.dead_letters import DLQ, SCRIPT, dead_letter
 
@@ -67,7 +68,7 @@ def replayed(tmp_path):
         for step in steps:
             line = step(line)
         file.write_text(line, encoding="utf-8")
-        return export.read(file).pop(export.key_of(found)).body.decode()
+        return export.read(file).find(export.key_of(found)).body.decode()
 
     return replay
 
@@ -294,6 +295,54 @@ def test_what_a_tool_makes_of_the_describing_fields_is_no_edit(kit, file):
     assert edited == [False] * len(rewrites)
 
 
+def test_an_unedited_line_replays_only_one_of_two_equal_dead_letters(kit, file):
+    kit.declare()
+    with kit.channel() as channel:
+        channel.queue_declare("orders", durable=True)
+    for body in b'{"n": 1}', b'{"n": 1}', b'{"n":1}':
+        kit.publish(body, queue=DLQ, properties=pika.BasicProperties(headers=HEADERS))
+    assert replay(kit, file, exported(kit, file)[0]).returncode == 0
+    assert [body for _, body in kit.messages("orders")] == [b'{"n": 1}']
+    kit.wait_for_depth(DLQ, 2)
+
+
+def test_an_unedited_line_is_compared_once_although_the_broker_changes_headers(
+    kit, file, monkeypatch
+):
+    kit.declare()
+    dead_letter(kit, "email")
+    [line] = exported(kit, file)
+    compare = Mock(wraps=export.is_as_exported)
+    monkeypatch.setattr(export, "is_as_exported", compare)
+    assert replay(kit, file, line).returncode == 0 and compare.call_count == 1
+
+
+def checked(file, found: DeadLetter):
+    """Return the unedited export of a dead letter, as it is after the first pass."""
+    export.write(file, [found])
+    lines = export.read(file)
+    corrections.apply(lines, found)
+    lines.put_all_back()
+    return lines
+
+
+def test_an_unedited_line_whose_dead_letter_leaves_after_the_check_is_reported(file):
+    [found] = orders(1)
+    lines = checked(file, found)
+    assert list(lines) == [export.key_of(found)]
+    assert corrections.apply(lines, found) == found.body and list(lines) == []
+
+
+def test_an_unedited_line_is_compared_with_a_dead_letter_that_it_was_not_checked_for(file):
+    first, other = (
+        DeadLetter(pika.BasicProperties(headers=HEADERS | {"ce-subject": subject}), b"{}")
+        for subject in "ab"
+    )
+    lines = checked(file, first)
+    assert corrections.apply(lines, other) == b"{}" and other.headers["ce-subject"] == "a"
+    assert corrections.apply(lines, first) is None
+
+
 # ---------------------------------------------------------------- large files
 
 
@@ -313,7 +362,7 @@ def test_an_export_is_read_whole_wherever_its_chunks_end(file, monkeypatch, enco
     file.write_bytes(text.encode(encoding) + b"\x1a")
     monkeypatch.setattr(_json_objects, "CHUNK_BYTES", 23)
     read = export.read(file)
-    assert [read.pop(export.key_of(one)).body for one in written] == [one.body for one in written]
+    assert [read.find(export.key_of(one)).body for one in written] == [one.body for one in written]
 
 
 @pytest.mark.parametrize("start, added", [("utf-8", "utf-16-le"), ("utf-16", "utf-8")])
