@@ -2,7 +2,8 @@
 
 Each dead letter has four attempts, and each program is timed from its start to its end. To count
 and to export, both take every message and return it. To replay, both keep 1000 copies in flight,
-and ack an original after the confirm of its copy.
+and ack an original after the confirm of its copy. `--replay --from` gets an unedited export, and
+stands beside the kit's plain replay, as no loop checks a file.
 """
 
 import sys
@@ -24,6 +25,7 @@ from ecomarket.simulation import SimulatedFailure
 
 SCRIPT = "dead_letter_consumer.py"
 BARE_LOOPS = sys.executable, HERE / "peers" / "letters_with_pika.py"
+FROM_FILE = "replay --from"
 
 
 def letters(bench: Bench) -> dict:
@@ -38,8 +40,10 @@ def letters(bench: Bench) -> dict:
         if bench.look(DEAD_LETTER_QUEUE).message_count != count:
             fill_dead_letters(bench, count)
         file.unlink(missing_ok=True)
-        target = [file] if action == "export" else []
-        kit = (SCRIPT, f"--{action}")
+        if action == FROM_FILE:
+            bench.seconds(SCRIPT, "--export", file)
+        target = [file] if action in ("export", FROM_FILE) else []
+        kit = (SCRIPT, *f"--{action}".split())
         bare = (*BARE_LOOPS, bench.node.url, count, action)
         started_at = time.monotonic()
         peak = peak_mb(bench, *(kit if name == report.KIT else bare), *target)
@@ -49,8 +53,9 @@ def letters(bench: Bench) -> dict:
         return count / seconds
 
     def check(action: str, name: str) -> None:
-        bench.expect(count if action == "replay" else 0, name)
-        if action == "replay":
+        is_replay = action in ("replay", FROM_FILE)
+        bench.expect(count if is_replay else 0, name)
+        if is_replay:
             bench.expect(0, name, DEAD_LETTER_QUEUE)
         lines = file.read_bytes().count(b"\n") if file.exists() else 0
         if action == "export" and lines != count:
@@ -58,7 +63,9 @@ def letters(bench: Bench) -> dict:
 
     bench.purge(DEAD_LETTER_QUEUE)
     races = {action: Race(bench) for action in report.LETTER_ACTIONS}
-    for _, action, name in product(range(bench.rounds), races, (report.KIT, report.BARE_LOOP)):
+    runs = [*product(races, (report.KIT, report.BARE_LOOP)), (FROM_FILE, report.KIT)]
+    races[FROM_FILE] = Race(bench)
+    for action, name in runs * bench.rounds:
         races[action].run(name, rate, action, name)
     for (action, name), peak in peaks.items():
         races[action].add(name, dict, {"peak_mb": peak})

@@ -210,6 +210,7 @@ def test_dead_letters_are_counted_exported_and_replayed_by_the_kit_and_by_bare_p
     for action in report.LETTER_ACTIONS:
         assert found[f"{action}, messages/s"] > 0 and found[f"{action}, MB at most"] > 0
         assert found[action][report.BARE_LOOP]["kit_is"] > 0
+    assert found[f"{letters.FROM_FILE}, messages/s"] > 0
     measured.expect(0, "both", "dead_letter_queue")
 
 
