@@ -4,10 +4,15 @@ With the queue, the copy would take the original's events. With the name it woul
 and each would skip the events that the other has done. A copy that keeps both is another process of
 the same consumer.
 
-The first row of a ledger's table kit_scripts is its original, which may rename its file or its
-queue. Any other row is a copy whose events were stored before format 10, in a scope of their own.
-An original that has run only with an ephemeral queue claims nothing: the first script that runs
-with a durable one takes its place.
+A ledger's table kit_scripts has these rows:
+
+| rowid | the script |
+|---|---|
+| 0 | ran first, but only with an ephemeral queue, so it claims neither its name nor its queue |
+| 1 | is the original, which may rename its file or its queue |
+| higher | is a copy whose events were stored before format 10, in a scope of their own |
+
+The script of the first row records its events without a scope.
 """
 
 import sqlite3
@@ -26,10 +31,11 @@ from ecomarket.state.sqlite_uri import sqlite_uri
 from terminal.config import ROOT, TOPOLOGY_FILE
 
 TABLE = "CREATE TABLE IF NOT EXISTS kit_scripts (file TEXT, queue TEXT UNIQUE);"
-_ROWS = "SELECT file, queue FROM kit_scripts ORDER BY rowid"
-# The rowid of the original says whether it claims its name and its queue.
-_CLAIMS_NOTHING, _CLAIMS = 0, 1
-_REPLACE_ORIGINAL = "UPDATE OR IGNORE kit_scripts SET rowid = ?, file = ?, queue = ?"
+_ROWS = "SELECT file, queue FROM kit_scripts WHERE rowid > 0 ORDER BY rowid"
+_EPHEMERAL_ROW, _ORIGINAL_ROW = 0, 1
+_ADD_ROW = "INSERT OR IGNORE INTO kit_scripts (rowid, file, queue) SELECT ?, ?, ?"
+_CHANGE_ROW = "UPDATE OR IGNORE kit_scripts SET rowid = ?, file = ?, queue = ? WHERE rowid = ?"
+_SCOPE_OF_LATER_ORIGINAL = "amq.original"  # No queue can have this name.
 
 
 class _Script(NamedTuple):
@@ -65,15 +71,29 @@ def admit(ledger: Ledger, name: str, queue: str, is_ephemeral: bool) -> str:
             f"{queue} es la cola de {owner.name}, y {name} le quitaría sus eventos: cambia QUEUE,"
             f" en {this.place_of(queue)}, para darle su propia cola."
         )
-    claim = _CLAIMS_NOTHING if is_ephemeral else _CLAIMS
-    first = (_CLAIMS, *_listed(name)[1:]) if name in CONSUMERS else (claim, *this[1:])
-    ledger.execute(
-        "INSERT INTO kit_scripts (rowid, file, queue) SELECT ?, ?, ?"
-        " WHERE NOT EXISTS (SELECT 1 FROM kit_scripts)",
-        *first,
-    )
-    if not is_ephemeral:
-        ledger.execute(f"{_REPLACE_ORIGINAL} WHERE rowid = ?", _CLAIMS, *this[1:], _CLAIMS_NOTHING)
+    row = _EPHEMERAL_ROW if is_ephemeral and name not in CONSUMERS else _ORIGINAL_ROW
+    first = _listed(name) if name in CONSUMERS else this
+    ledger.execute(f"{_ADD_ROW} WHERE NOT EXISTS (SELECT 1 FROM kit_scripts)", row, *first[1:])
+    select = "SELECT file, queue FROM kit_scripts WHERE rowid = ?"
+    ephemeral = ledger.execute(select, _EPHEMERAL_ROW).fetchone()
+    if not ephemeral:
+        return _scope_beside_original(ledger, this, is_ephemeral)
+    its_file, its_queue = ephemeral
+    if not ledger.execute(select, _ORIGINAL_ROW).fetchone():
+        if queue == its_queue or this.file == its_file or not (ROOT / its_file).exists():
+            ledger.execute(_CHANGE_ROW, row, *this[1:], _EPHEMERAL_ROW)  # It is the same consumer.
+            return ""
+        if is_ephemeral:
+            return queue
+        ledger.execute(_ADD_ROW, _ORIGINAL_ROW, *this[1:])
+    if is_ephemeral and queue == its_queue:
+        return ""
+    return _scope_beside_original(ledger, this, is_ephemeral) or _SCOPE_OF_LATER_ORIGINAL
+
+
+def _scope_beside_original(ledger: Ledger, this: _Script, is_ephemeral: bool) -> str:
+    """Return the scope of a copy, or "" for the original. Raises ConfigError."""
+    name, file, queue = this
     original, *copies = (_Script(name, *row) for row in ledger.execute(_ROWS).fetchall())
     stored_copy = next((one for one in copies if one.file == this.file or one.queue == queue), None)
     is_copy = this.file != original.file and (ROOT / original.file).exists()
@@ -82,17 +102,15 @@ def admit(ledger: Ledger, name: str, queue: str, is_ephemeral: bool) -> str:
     if is_copy:
         if not is_ephemeral:
             raise ConfigError(
-                f"{file.name} se llama {name}, como {Path(original.file).name}, y cada uno se"
-                f' saltaría los eventos del otro: cambia Consumer("{name}", …), en'
+                f"{Path(file).name} se llama {name}, como {Path(original.file).name}, y cada uno"
+                f' se saltaría los eventos del otro: cambia Consumer("{name}", …), en'
                 f" {this.place_of(name)}, para darle su propio nombre."
             )
         return (stored_copy or this).queue
     if stored_copy and queue != original.queue:
         return stored_copy.queue
-    if queue == original.queue:  # It has renamed only its file, so its claim stays as it is.
-        ledger.execute("UPDATE kit_scripts SET file = ? WHERE queue = ?", this.file, queue)
-    else:
-        ledger.execute(f"{_REPLACE_ORIGINAL} WHERE queue = ?", claim, *this[1:], original.queue)
+    claimed = original.queue if is_ephemeral else queue
+    ledger.execute(_CHANGE_ROW, _ORIGINAL_ROW, file, claimed, _ORIGINAL_ROW)
     return ""
 
 
@@ -122,13 +140,12 @@ def _originals_in(state_dir: Path) -> Iterator[_Script]:
                 # With mode=ro, SQLite would leave a -shm file behind.
                 closing(sqlite3.connect(sqlite_uri(file, "mode=rw"), uri=True)) as db,
             ):
-                rows = db.execute("SELECT file, queue FROM kit_scripts WHERE rowid = ?", [_CLAIMS])
-                yield from [_Script(file.stem, *row) for row in rows]
+                yield from [_Script(file.stem, *row) for row in db.execute(f"{_ROWS} LIMIT 1")]
 
 
 def read_script_queues(ledger: Ledger) -> list[str]:
     """Return the queues of the original script and of its copies."""
-    return [queue for _, queue in ledger.execute(_ROWS)]
+    return [queue for [queue] in ledger.execute("SELECT queue FROM kit_scripts")]
 
 
 def warn_of_queue_mismatch(consumer: str, queue: str) -> None:

@@ -183,16 +183,29 @@ def test_a_copy_that_has_run_only_with_an_ephemeral_queue_claims_nothing(edited,
     assert "de look.py" in edited.run("look.py", *ONE, code=78)
 
 
-def test_two_ephemeral_scripts_of_one_name_each_do_an_event(edited, kit):
+@pytest.mark.parametrize("flags", [["--ephemeral"], []])
+def test_a_script_and_an_earlier_ephemeral_one_of_its_name_each_do_an_event(edited, kit, flags):
     edited.edit(LOYALTY, *OWN_QUEUE, '"loyalty"', '"sms"', save_as="sms.py")
     edited.edit("sms.py", '"sms_queue"', '"push_queue"', save_as="push.py")
-    consumers = []
-    for script in "sms.py", "push.py":
-        consumers.append(kit.start(str(edited.folder / script), "--ephemeral", *ONE))
-        consumers[-1].wait_for("escucha")
-    kit.publish_event()
-    for consumer in consumers:
-        assert consumer.end() == 0 and "procesados 1." in consumer.text()
+    event = events.user_created("Ana", "ana@eco.example")
+    for outcome in "procesados 1.", "duplicados 1":
+        consumers = []
+        for script, *its_flags in ["push.py", "--ephemeral"], ["sms.py", *flags]:
+            consumers.append(kit.start(str(edited.folder / script), *its_flags, *ONE))
+            consumers[-1].wait_for("escucha")
+        kit.publish_event(event)
+        for consumer in consumers:
+            assert consumer.end() == 0 and outcome in consumer.text()
+
+
+def test_what_a_script_did_with_an_ephemeral_queue_stays_done_with_its_durable_one(edited, kit):
+    edited.edit(LOYALTY, *OWN_QUEUE, '"loyalty"', '"sms"', save_as="sms.py")
+    event = events.user_created("Ana", "ana@eco.example")
+    for flags, outcome in (["--ephemeral"], "procesados 1."), ([], "duplicados 1"):
+        consumer = kit.start(str(edited.folder / "sms.py"), *flags, *ONE)
+        consumer.wait_for("escucha")
+        kit.publish_event(event)
+        assert consumer.end() == 0 and outcome in consumer.text()
 
 
 @pytest.mark.parametrize("how", ["in place", "with its file"])
