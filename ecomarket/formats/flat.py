@@ -148,15 +148,19 @@ def user_of(content: dict, properties, routing_key: str) -> tuple[str, str, str]
 
 
 def _refuse_nested_user(content: dict) -> None:
-    """Raise MalformedEvent if a field of the user is only inside an object, such as `data`."""
-    for name in ("user_id", "email"):
-        for key, inner in content.items():
-            is_inside = isinstance(inner, dict) and _find_keys_for_field(inner, name)
-            if is_inside and value_of(content, name) is None:
-                raise MalformedEvent(
-                    f"los campos del usuario están dentro de {fields.shown(key)}, y un evento plano"
-                    f" los lleva junto a event_type; cómo se escribe un evento: {PAGE}"
-                )
+    """Raise MalformedEvent if the user's fields are inside `data`, or all inside another object."""
+    outside = _user_fields_in(content)
+    for key, inner in content.items():
+        may_be_user = isinstance(inner, dict) and (_ENVELOPE_FIELD.fullmatch(key) or not outside)
+        if may_be_user and _user_fields_in(inner) - outside:
+            raise MalformedEvent(
+                f"los campos del usuario están dentro de {fields.shown(key)}, y un evento plano los"
+                f" lleva junto a event_type; cómo se escribe un evento: {PAGE}"
+            )
+
+
+def _user_fields_in(content: dict) -> set[str]:
+    return {name for name in fields.USER if _find_keys_for_field(content, name)}
 
 
 def name_and_address_of(content: dict) -> dict[str, Any]:

@@ -28,9 +28,9 @@ _OTHER_TYPE = re.compile(
     f"(?:.*(?:{_USER}))?(?:{_CHANGE})(?:event)?(?:v[0-9]+)?|(?:{_CHANGE}|baja(?:de)?)(?:{_USER})"
 )
 # A participle alone may describe any option of a new user, as in "newsletter": "disabled". It is
-# about the user only under one of these labels. A verb, such as "delete", describes no option.
+# about the user only as its status. A verb, such as "delete", describes no option.
 _PARTICIPLE = re.compile(f"(?=.*(?:ed|d[oa]|baja)$)(?:{_CHANGE})")
-_STATUS_LABELS = "status", "state", "estado"
+_STATUS = re.compile(f"x?(?:{_USER})?(?:status|state|estado)(?:(?:del?|dela)?(?:{_USER}))?")
 _FLAG = re.compile(f"(?:is)?(?:{_CHANGE})")  # such as "deleted": true
 _METADATA = re.compile("meta|metadata|metadatos|headers?|cabeceras?|contexto?")
 _MAX_TYPE_LENGTH = 255  # as in the AMQP property
@@ -62,7 +62,7 @@ def _names_other_type(label: str, value: object) -> bool:
     if _LABEL.fullmatch(label) or (value is True and _FLAG.fullmatch(label)):
         return True
     if _PARTICIPLE.fullmatch(plain := plain_type(text)):
-        return label in _STATUS_LABELS
+        return bool(_STATUS.fullmatch(label))
     return bool(_OTHER_TYPE.fullmatch(plain))
 
 

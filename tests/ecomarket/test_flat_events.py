@@ -201,6 +201,8 @@ def test_a_type_under_another_label_is_a_dead_letter_that_names_it(label):
         {"subject": "ecomarket.user.deactivated.v1"},
         {"verb": "delete"},
         {"Status": "disabled"},
+        {"user_status": "deleted"},
+        {"estado_de_la_cuenta": "eliminada"},
         {"metadata": {"state": "dado de baja"}},
         {"newsletter": "user.disabled"},
         {"asunto": "baja_de_usuario"},
@@ -222,7 +224,7 @@ def test_a_deletion_is_no_sign_up_under_any_header():
     "value", ["disabled", "Desactivado", "eliminada", "dado de baja", "updated"]
 )
 def test_an_option_that_is_turned_off_leaves_it_a_sign_up(value):
-    option = {"newsletter": value}
+    option = {"newsletter": value, "newsletter_status": value}
     assert read(ANA | {"user_id": 7} | option, headers=option).type == "UsuarioCreado"
 
 
@@ -287,6 +289,8 @@ def test_a_bare_user_under_another_message_type_is_a_dead_letter_and_is_not_skip
         (TYPED | {"event_id": "A-1", "empresa": {"id": 3}}, "falta el id del usuario"),
         ({"event_type": "UsuarioCreado", "data": {"user_id": 7}}, 'están dentro de "data"'),
         ({"eventType": "UsuarioCreado", "eventId": 1, "payload": FULL}, 'dentro de "payload"'),
+        ({"event_type": "UsuarioCreado", "data": {"id": 7, "name": "Ana"}}, 'dentro de "data"'),
+        ({"event_type": "UsuarioCreado", "user_id": 7, "referrer": ANA}, "falta email"),
         ({"event_type": "UsuarioCreado", "id": 7, "data": ANA}, 'están dentro de "data"'),
         (TYPED | {"id": True}, "id es true. Debe ser un texto o un número entero"),
         (FULL | {"user_id": 1.5}, "user_id es 1.5"),
