@@ -176,7 +176,7 @@ class Database:
             self._require_usable_file()
 
     def count(self, table: str) -> int:
-        """Return the number of rows, at the same cost for any number. Call it in a transaction."""
+        """Return the number of rows of a table. Call it in a transaction."""
         with self._lock:
             return row_counts.count_rows(self._db, table)
 

@@ -222,6 +222,29 @@ def test_the_counts_follow_the_service_a_rollback_and_another_program(database, 
         assert_counts(4 + waiting, waiting)
 
 
+@pytest.mark.parametrize(
+    "name, change",
+    [
+        ("notes", "DROP TABLE notes; CREATE TABLE notes (text)"),
+        ("notes", "ALTER TABLE notes RENAME TO earlier; CREATE TABLE notes (text)"),
+        ("Notes", "DELETE FROM notes"),
+        ("seen", "DELETE FROM notes"),
+    ],
+)
+def test_a_count_is_right_for_a_view_another_spelling_and_a_new_table(database, name, change):
+    with database.transaction() as db:
+        db.execute("CREATE TABLE notes (text)")
+        db.execute("CREATE VIEW seen AS SELECT * FROM users")
+        db.execute("INSERT INTO notes VALUES (1), (2)")
+        assert (database.count("notes"), database.count(name)) == (2, 0 if name == "seen" else 2)
+        for statement in change.split(";"):
+            db.execute(statement)
+        assert database.count(name) == 0
+        db.execute("INSERT INTO notes VALUES (3)")
+        db.execute("INSERT INTO users VALUES ('1', 'Ana', 'ana@eco.example')")
+        assert database.count(name) == 1
+
+
 def test_neither_a_request_nor_a_report_counts_a_table_again(database):
     statements = []
     with database.transaction() as db:
