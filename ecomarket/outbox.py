@@ -58,6 +58,7 @@ class Outbox(StateFile):
         self.vhost: str | None = None
         self.broker: str | None = None
         self._addresses: set[str] = set()  # the hosts and ports to which this process connects
+        self._stands_for_settings = True  # whether the rows without a broker go there
         # The rows that left() has read and that no new message has taken over, by their event's id
         self._rows_read: dict[str, list[str]] = {}
         # The ids of the rows that a second message has replaced. Each may get two confirms, and the
@@ -71,6 +72,11 @@ class Outbox(StateFile):
         self.vhost = BrokerUrl(settings.urls[0]).vhost
         self._addresses = addresses_of(settings.urls)
         self.broker = ",".join(sorted(self._addresses)) if settings.is_other_broker else None
+        # A --url may be another node of the settings' cluster, unless rows of its own wait for it.
+        brokers = "SELECT DISTINCT broker FROM envelopes WHERE broker IS NOT NULL"
+        self._stands_for_settings = self.broker is None or not any(
+            self._is_this_broker(broker) for [broker] in self.execute(brokers).fetchall()
+        )
 
     def write(self, events: Iterable[tuple[str, bytes]], confirmed: Iterable[str] = ()) -> None:
         """In one transaction, add events, as (id, body), and remove the ids that have an ack.
@@ -156,16 +162,17 @@ class Outbox(StateFile):
         with state_errors(self.path):
             return self.db.execute("SELECT count(*) FROM unconfirmed").fetchone()[0]
 
-    def count_left_out(self) -> dict[tuple[str, str], int]:
+    def count_left_out(self) -> dict[tuple[str, str | None], int]:
         """Return how many rows messages() leaves out, by their vhost and their broker.
 
-        The broker is "" if it is the one to which this process connects."""
-        query = "SELECT vhost, broker, count(*) FROM envelopes GROUP BY vhost, broker"
-        counts = Counter[tuple[str, str]]()
+        The broker is "" for the one of this process, and None for the one of the settings."""
+        query = f"SELECT vhost, broker, count(*) FROM ({_ROWS}) GROUP BY vhost, broker"
+        counts = Counter[tuple[str, str | None]]()
         with state_errors(self.path):
             for vhost, broker, count in self.db.execute(query):
                 if not self._is_for_here(vhost, broker):
-                    counts[vhost, "" if self._is_this_broker(broker) else broker] += count
+                    its_broker = "" if self._is_this_broker(broker) else broker
+                    counts[vhost or self.vhost or "", its_broker] += count
         return counts
 
     def messages(self) -> Iterator[Message]:
@@ -178,7 +185,9 @@ class Outbox(StateFile):
         return self.vhost is None or (vhost in (None, self.vhost) and self._is_this_broker(broker))
 
     def _is_this_broker(self, broker: str | None) -> bool:
-        return broker is None or not self._addresses.isdisjoint(broker.split(","))
+        if broker is None:
+            return self._stands_for_settings
+        return not self._addresses.isdisjoint(broker.split(","))
 
     def left(self) -> Iterator[Event]:
         """The events of all destinations that are there now, oldest first, with their stored bytes.

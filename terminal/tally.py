@@ -50,7 +50,7 @@ class Tally:
         self.channel = None
         self.outbox = None
         # How many rows --resume leaves for each other vhost and broker
-        self._left_out: dict[tuple[str, str], int] = {}
+        self._left_out: dict[tuple[str, str | None], int] = {}
         self._broke_off = False
         self._never_sent = 0  # how many of the unconfirmed events
         self._is_terminal = console.takes_escape_codes(sys.stderr)
@@ -157,18 +157,21 @@ class Tally:
     def _print_left_out(self) -> None:
         if not self._left_out:
             return
+        ways = []
         for (vhost, broker), count in self._left_out.items():
-            place = f"otro broker, {broker}, y su vhost" if broker else "otro vhost,"
+            if broker is None:
+                place, way = "el broker de los ajustes, y su vhost", "sin --url"
+            elif broker:
+                place, way = f"otro broker, {broker}, y su vhost", "con --url y su URL"
+            else:
+                place, way = "otro vhost,", "con --vhost y ese nombre"
             console.print_error(console.clean(f"Eventos anotados para {place} «{vhost}»: {count}."))
+            ways.append(way)
         urls = self.options.settings.urls
-        here = f"al vhost «{console.clean(BrokerUrl(urls[0]).vhost)}»"
-        flags = ["--vhost y ese nombre"] * any(not broker for _, broker in self._left_out)
-        if any(broker for _, broker in self._left_out):
-            here += f" de {endpoints(urls)}"
-            flags.insert(0, "--url y la URL de ese broker")
         console.print_error(
-            f"No se envían {here}: repite el comando con {', o con '.join(flags)} o, si aquel era"
-            " un error, añade --rebuild, que envía aquí todo lo anotado."
+            f"No se envían al vhost «{console.clean(BrokerUrl(urls[0]).vhost)}» de"
+            f" {endpoints(urls)}: repite el comando {', o '.join(dict.fromkeys(ways))} o, si aquel"
+            " era un error, añade --rebuild, que envía aquí todo lo anotado."
         )
 
     def _print_totals(self, ended: bool) -> None:
