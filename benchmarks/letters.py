@@ -15,6 +15,7 @@ import pika
 
 from benchmarks import report
 from benchmarks.others import HERE
+from benchmarks.report import FROM_FILE
 from benchmarks.rig import QUEUE, TIMEOUT_S, Bench, BenchError, Race, peak_mb, wait_until
 from common.exchange import DEAD_LETTER_QUEUE
 from common.history import now
@@ -25,7 +26,6 @@ from ecomarket.simulation import SimulatedFailure
 
 SCRIPT = "dead_letter_consumer.py"
 BARE_LOOPS = sys.executable, HERE / "peers" / "letters_with_pika.py"
-FROM_FILE = "replay --from"
 
 
 def letters(bench: Bench) -> dict:

@@ -14,6 +14,7 @@ ONE_BY_ONE, BATCHES = "one by one", "batches"  # how a peer commits, or publishe
 CONNECTION_EACH, OUTBOX = "a connection for each event", "outbox"  # how a service publishes
 BARE_LOOP, IMPORT_PIKA = "a bare pika loop", 'python -c "import pika"'
 LETTER_ACTIONS = {"summary": "counting", "export": "exporting", "replay": "replaying"}
+FROM_FILE = "replay --from"  # It has no bare loop beside it.
 FAILED = "failed"  # the only field in the row of a peer that failed; it says why
 RUN = "{when}; {machine}; RabbitMQ {broker}; {rounds} rounds of {events} events"
 
@@ -243,7 +244,7 @@ def _comparison(found: dict) -> list[tuple]:
 
 def _letters(found: dict) -> list[tuple]:
     rows = []
-    for action, doing in LETTER_ACTIONS.items():
+    for action, doing in (LETTER_ACTIONS | {FROM_FILE: "replaying with `--from`"}).items():
         head, *body = _comparison(found[action])
         rows += [(doing, *row) for row in body]
     return [("", "", "messages/s", *head[2:]), *rows]
