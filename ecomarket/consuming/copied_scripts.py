@@ -4,15 +4,12 @@ With the queue, the copy would take the original's events. With the name it woul
 and each would skip the events that the other has done. A copy that keeps both is another process of
 the same consumer.
 
-A ledger's table kit_scripts has these rows:
+The first row of a ledger's table kit_scripts is its original, which may rename its file or its
+queue. Any other row is a copy whose events were stored before format 10, in a scope of their own.
+A script with an ephemeral queue claims nothing, so it writes no row there.
 
-| rowid | the script |
-|---|---|
-| 0 | ran first, but only with an ephemeral queue, so it claims neither its name nor its queue |
-| 1 | is the original, which may rename its file or its queue |
-| higher | is a copy whose events were stored before format 10, in a scope of their own |
-
-The script of the first row records its events without a scope.
+The table kit_scopes has the scope that each script got at its first start. The script keeps it,
+whoever claims its name or its queue later, or it would do its events again.
 """
 
 import sqlite3
@@ -30,12 +27,9 @@ from ecomarket.state.ledger import Ledger
 from ecomarket.state.sqlite_uri import sqlite_uri
 from terminal.config import ROOT, TOPOLOGY_FILE
 
-TABLE = "CREATE TABLE IF NOT EXISTS kit_scripts (file TEXT, queue TEXT UNIQUE);"
-_ROWS = "SELECT file, queue FROM kit_scripts WHERE rowid > 0 ORDER BY rowid"
-_EPHEMERAL_ROW, _ORIGINAL_ROW = 0, 1
-_ADD_ROW = "INSERT OR IGNORE INTO kit_scripts (rowid, file, queue) SELECT ?, ?, ?"
-_CHANGE_ROW = "UPDATE OR IGNORE kit_scripts SET rowid = ?, file = ?, queue = ? WHERE rowid = ?"
-_SCOPE_OF_LATER_ORIGINAL = "amq.original"  # No queue can have this name.
+TABLE = """CREATE TABLE IF NOT EXISTS kit_scripts (file TEXT, queue TEXT UNIQUE);
+CREATE TABLE IF NOT EXISTS kit_scopes (scope TEXT PRIMARY KEY, file TEXT, queue TEXT);"""
+_ROWS = "SELECT file, queue FROM kit_scripts ORDER BY rowid"
 
 
 class _Script(NamedTuple):
@@ -64,6 +58,32 @@ def admit(ledger: Ledger, name: str, queue: str, is_ephemeral: bool) -> str:
     file = Path(sys.argv[0]).resolve()
     file = file.relative_to(ROOT) if file.is_relative_to(ROOT) else file
     this = _Script(name, console.clean(file.as_posix()), queue)
+    scope = _check_claims(ledger, this, is_ephemeral)
+    is_in_batch = ledger.db.in_transaction  # of an earlier loop, which may hold half of an event
+    ledger.begin()  # Another script may be starting too.
+    scope = _keep_scope(ledger, this, scope)
+    if not is_in_batch:
+        ledger.commit()
+    return scope
+
+
+def _keep_scope(ledger: Ledger, this: _Script, wanted: str) -> str:
+    """Return the scope that the script has had before, or else one that no other script has."""
+    rows = ledger.execute("SELECT * FROM kit_scopes").fetchall()
+    files = {scope: file for scope, file, _ in rows if (ROOT / file).exists()}
+    own = [scope for scope, _, queue in rows if queue == this.queue]
+    own += [scope for scope, file, _ in rows if file == this.file]
+    scope = own[0] if own else wanted
+    while not own and scope in files:  # A script whose file is gone may be this one, renamed.
+        scope += "+"
+    replace = "REPLACE INTO kit_scopes VALUES (?, ?, ?)"
+    ledger.execute(replace, scope, files.get(scope, this.file), this.queue)
+    return scope
+
+
+def _check_claims(ledger: Ledger, this: _Script, is_ephemeral: bool) -> str:
+    """Return the scope of a copy, or "" for the original. Raises ConfigError."""
+    name, file, queue = this
     if owner := next(_other_owners_of_queue(this, ledger.path.parent), None):
         if is_ephemeral:
             return queue
@@ -71,30 +91,13 @@ def admit(ledger: Ledger, name: str, queue: str, is_ephemeral: bool) -> str:
             f"{queue} es la cola de {owner.name}, y {name} le quitaría sus eventos: cambia QUEUE,"
             f" en {this.place_of(queue)}, para darle su propia cola."
         )
-    row = _EPHEMERAL_ROW if is_ephemeral and name not in CONSUMERS else _ORIGINAL_ROW
     first = _listed(name) if name in CONSUMERS else this
-    ledger.execute(f"{_ADD_ROW} WHERE NOT EXISTS (SELECT 1 FROM kit_scripts)", row, *first[1:])
-    select = "SELECT file, queue FROM kit_scripts WHERE rowid = ?"
-    ephemeral = ledger.execute(select, _EPHEMERAL_ROW).fetchone()
-    if not ephemeral:
-        return _scope_beside_original(ledger, this, is_ephemeral)
-    its_file, its_queue = ephemeral
-    if not ledger.execute(select, _ORIGINAL_ROW).fetchone():
-        if queue == its_queue or this.file == its_file or not (ROOT / its_file).exists():
-            ledger.execute(_CHANGE_ROW, row, *this[1:], _EPHEMERAL_ROW)  # It is the same consumer.
-            return ""
-        if is_ephemeral:
-            return queue
-        ledger.execute(_ADD_ROW, _ORIGINAL_ROW, *this[1:])
-    if is_ephemeral and queue == its_queue:
-        return ""
-    return _scope_beside_original(ledger, this, is_ephemeral) or _SCOPE_OF_LATER_ORIGINAL
-
-
-def _scope_beside_original(ledger: Ledger, this: _Script, is_ephemeral: bool) -> str:
-    """Return the scope of a copy, or "" for the original. Raises ConfigError."""
-    name, file, queue = this
-    original, *copies = (_Script(name, *row) for row in ledger.execute(_ROWS).fetchall())
+    if not is_ephemeral:
+        ledger.execute(
+            "INSERT OR IGNORE INTO kit_scripts (rowid, file, queue) VALUES (1, ?, ?)", *first[1:]
+        )
+    stored = [_Script(name, *row) for row in ledger.execute(_ROWS).fetchall()]
+    original, *copies = stored or [first]
     stored_copy = next((one for one in copies if one.file == this.file or one.queue == queue), None)
     is_copy = this.file != original.file and (ROOT / original.file).exists()
     if this == original or (is_copy and queue == original.queue):
@@ -109,8 +112,8 @@ def _scope_beside_original(ledger: Ledger, this: _Script, is_ephemeral: bool) ->
         return (stored_copy or this).queue
     if stored_copy and queue != original.queue:
         return stored_copy.queue
-    claimed = original.queue if is_ephemeral else queue
-    ledger.execute(_CHANGE_ROW, _ORIGINAL_ROW, file, claimed, _ORIGINAL_ROW)
+    if not is_ephemeral:
+        ledger.execute("UPDATE kit_scripts SET file = ?, queue = ? WHERE rowid = 1", *this[1:])
     return ""
 
 
@@ -145,7 +148,7 @@ def _originals_in(state_dir: Path) -> Iterator[_Script]:
 
 def read_script_queues(ledger: Ledger) -> list[str]:
     """Return the queues of the original script and of its copies."""
-    return [queue for [queue] in ledger.execute("SELECT queue FROM kit_scripts")]
+    return [queue for _, queue in ledger.execute(_ROWS)]
 
 
 def warn_of_queue_mismatch(consumer: str, queue: str) -> None:

@@ -208,6 +208,30 @@ def test_what_a_script_did_with_an_ephemeral_queue_stays_done_with_its_durable_o
         assert consumer.end() == 0 and outcome in consumer.text()
 
 
+@pytest.mark.parametrize(
+    "starts",
+    [
+        ["a sms one ephemeral new", "b sms two ephemeral new", "b sms two durable done"],
+        ["a look one ephemeral new", "b sms one durable new", "a look one ephemeral done"],
+        ["a sms one ephemeral new", "b sms two durable new", "a sms three ephemeral done"],
+        ["a sms one durable new", "b sms one durable done", "a sms two durable done"],
+        ["a sms one durable new", "b sms two ephemeral new", "b sms three ephemeral done"],
+    ],
+    ids=lambda starts: starts[-1],
+)
+def test_a_script_keeps_what_it_has_done_whoever_claims_its_name_or_queue(edited, kit, starts):
+    event = events.user_created("Ana", "ana@eco.example")
+    for file, name, queue, kind, outcome in map(str.split, starts):
+        changes = '"loyalty_queue"', f'"{queue}"', '"loyalty"', f'"{name}"'
+        edited.edit(LOYALTY, *changes, save_as=f"{file}.py")
+        flags = ["--ephemeral"] if kind == "ephemeral" else []
+        consumer = kit.start(str(edited.folder / f"{file}.py"), *flags, *ONE)
+        consumer.wait_for("escucha")
+        kit.publish_event(event)
+        assert consumer.end() == 0
+        assert ("procesados 1." if outcome == "new" else "duplicados 1") in consumer.text()
+
+
 @pytest.mark.parametrize("how", ["in place", "with its file"])
 def test_a_consumer_whose_queue_is_renamed_still_knows_what_it_has_done(edited, kit, how):
     event = kit.publish_event()
