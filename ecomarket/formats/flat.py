@@ -160,7 +160,9 @@ def _refuse_nested_user(content: dict) -> None:
 
 
 def _user_fields_in(content: dict) -> set[str]:
-    return {name for name in fields.USER if _find_keys_for_field(content, name)}
+    """Return which of the user's id and address it has. Any object may have a name."""
+    found = {_FIELD_BY_SPELLING.get(key.lower()) for key in content if content[key] is not None}
+    return {"user_id", "email"} & found
 
 
 def name_and_address_of(content: dict) -> dict[str, Any]:
