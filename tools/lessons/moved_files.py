@@ -28,7 +28,7 @@ MOVED = {
     "ecomarket/_mail_format.py": "ecomarket/mail/_format.py",
     "ecomarket/_mail_origin.py": "ecomarket/consumer.py",
     "ecomarket/_pace.py": "ecomarket/consuming/pace.py",
-    "ecomarket/_row_counts.py": "ecomarket/database.py",
+    "ecomarket/_row_counts.py": "ecomarket/state/row_counts.py",
     "ecomarket/_scripts.py": "ecomarket/consuming/scripts.py",
     "ecomarket/_sqlite_uri.py": "ecomarket/state/sqlite_uri.py",
     "ecomarket/_tables.py": "ecomarket/state/tables.py",
