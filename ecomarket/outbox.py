@@ -25,13 +25,11 @@ from terminal.urls import BrokerUrl, addresses_of
 # The envelope is all of a message but its body. A row that was stored before format 9 has none,
 # and one from before format 10 has no vhost. `broker` has the hosts and ports of a --url, separated
 # by commas. It is NULL for the broker of the settings, which may move to another address.
-# other_brokers remembers each `broker` after its rows have left.
 TABLE = """CREATE TABLE IF NOT EXISTS unconfirmed
     (event_id TEXT UNIQUE NOT NULL, body BLOB NOT NULL);
 CREATE TABLE IF NOT EXISTS envelopes
     (event_id TEXT PRIMARY KEY, exchange TEXT, routing_key TEXT, properties BLOB, mandatory INTEGER,
     vhost TEXT, broker TEXT) WITHOUT ROWID;
-CREATE TABLE IF NOT EXISTS other_brokers (broker TEXT PRIMARY KEY);
 CREATE TRIGGER IF NOT EXISTS envelope_goes_with_its_row AFTER DELETE ON unconfirmed
     BEGIN DELETE FROM envelopes WHERE event_id = old.event_id; END;"""
 
@@ -74,8 +72,8 @@ class Outbox(StateFile):
         self.vhost = BrokerUrl(settings.urls[0]).vhost
         self._addresses = addresses_of(settings.urls)
         self.broker = ",".join(sorted(self._addresses)) if settings.is_other_broker else None
-        # A --url may be another node of the settings' cluster, unless it has had rows of its own.
-        brokers = "SELECT broker FROM other_brokers"
+        # A --url may be another node of the settings' cluster, unless rows of its own wait for it.
+        brokers = "SELECT DISTINCT broker FROM envelopes WHERE broker IS NOT NULL"
         self._stands_for_settings = self.broker is None or not any(
             self._is_this_broker(broker) for [broker] in self.execute(brokers).fetchall()
         )
@@ -93,8 +91,6 @@ class Outbox(StateFile):
             messages = [entry.message for entry in entries if isinstance(entry, OutboxEntry)]
             for chunk in _in_chunks(messages):
                 self._add(chunk)
-            if messages and self.broker:
-                self.db.execute("INSERT OR IGNORE INTO other_brokers VALUES (?)", [self.broker])
             pairs = [entry for entry in entries if not isinstance(entry, OutboxEntry)]
             self.db.executemany("INSERT OR IGNORE INTO unconfirmed VALUES (?, ?)", pairs)
         if entries:  # No event may be sent unless --resume can find it.
