@@ -5,11 +5,9 @@ and each would skip the events that the other has done. A copy that keeps both i
 the same consumer.
 
 The first row of a ledger's table kit_scripts is its original, which may rename its file or its
-queue. Any other row is a copy whose events were stored before format 10, in a scope of their own.
-A script with an ephemeral queue claims nothing, so it writes no row there.
-
-The table kit_scopes has the scope that each script got at its first start. The script keeps it,
-whoever claims its name or its queue later, or it would do its events again.
+queue. Any other row is a copy, whose events are in a scope of their own. Only the script of row 1
+claims the name and its queue. While the original has run only with an ephemeral queue, it has
+row 0, and a copy may take row 1. Higher rows were stored before format 10.
 """
 
 import sqlite3
@@ -27,9 +25,10 @@ from ecomarket.state.ledger import Ledger
 from ecomarket.state.sqlite_uri import sqlite_uri
 from terminal.config import ROOT, TOPOLOGY_FILE
 
-TABLE = """CREATE TABLE IF NOT EXISTS kit_scripts (file TEXT, queue TEXT UNIQUE);
-CREATE TABLE IF NOT EXISTS kit_scopes (scope TEXT PRIMARY KEY, file TEXT, queue TEXT);"""
+TABLE = "CREATE TABLE IF NOT EXISTS kit_scripts (file TEXT, queue TEXT UNIQUE);"
 _ROWS = "SELECT file, queue FROM kit_scripts ORDER BY rowid"
+_CLAIMANT = "SELECT file, queue FROM kit_scripts WHERE rowid = 1"
+_ADD_ROW = "INSERT OR IGNORE INTO kit_scripts (rowid, file, queue) SELECT ?, ?, ?"
 
 
 class _Script(NamedTuple):
@@ -46,6 +45,10 @@ class _Script(NamedTuple):
                     return number
         return 0
 
+    def is_beside(self, other: "_Script") -> bool:
+        """Return whether the other script has another file, which still exists."""
+        return self.file != other.file and (ROOT / other.file).exists()
+
     def place_of(self, text: str) -> str:
         line = self.line_with(text)
         return f"la línea {line} de {Path(self.file).name}" if line else Path(self.file).name
@@ -58,62 +61,47 @@ def admit(ledger: Ledger, name: str, queue: str, is_ephemeral: bool) -> str:
     file = Path(sys.argv[0]).resolve()
     file = file.relative_to(ROOT) if file.is_relative_to(ROOT) else file
     this = _Script(name, console.clean(file.as_posix()), queue)
-    scope = _check_claims(ledger, this, is_ephemeral)
-    is_in_batch = ledger.db.in_transaction  # of an earlier loop, which may hold half of an event
-    ledger.begin()  # Another script may be starting too.
-    scope = _keep_scope(ledger, this, scope)
-    if not is_in_batch:
-        ledger.commit()
-    return scope
-
-
-def _keep_scope(ledger: Ledger, this: _Script, wanted: str) -> str:
-    """Return the scope that the script has had before, or else one that no other script has."""
-    rows = ledger.execute("SELECT * FROM kit_scopes").fetchall()
-    files = {scope: file for scope, file, _ in rows if (ROOT / file).exists()}
-    own = [scope for scope, _, queue in rows if queue == this.queue]
-    own += [scope for scope, file, _ in rows if file == this.file]
-    scope = own[0] if own else wanted
-    while not own and scope in files:  # A script whose file is gone may be this one, renamed.
-        scope += "+"
-    replace = "REPLACE INTO kit_scopes VALUES (?, ?, ?)"
-    ledger.execute(replace, scope, files.get(scope, this.file), this.queue)
-    return scope
-
-
-def _check_claims(ledger: Ledger, this: _Script, is_ephemeral: bool) -> str:
-    """Return the scope of a copy, or "" for the original. Raises ConfigError."""
-    name, file, queue = this
-    if owner := next(_other_owners_of_queue(this, ledger.path.parent), None):
-        if is_ephemeral:
-            return queue
+    owner = next(_other_owners_of_queue(this, ledger.path.parent), None)
+    if owner and not is_ephemeral:
         raise ConfigError(
             f"{queue} es la cola de {owner.name}, y {name} le quitaría sus eventos: cambia QUEUE,"
             f" en {this.place_of(queue)}, para darle su propia cola."
         )
+    if owner:  # It may have begun its ledger before the owner came.
+        return "" if ledger.execute(_ROWS).fetchall()[:1] == [this[1:]] else queue
     first = _listed(name) if name in CONSUMERS else this
+    row = 0 if is_ephemeral and name not in CONSUMERS else 1
+    ledger.execute(f"{_ADD_ROW} WHERE NOT EXISTS (SELECT 1 FROM kit_scripts)", row, *first[1:])
     if not is_ephemeral:
-        ledger.execute(
-            "INSERT OR IGNORE INTO kit_scripts (rowid, file, queue) VALUES (1, ?, ?)", *first[1:]
+        _claim_name(ledger, this)
+    return _scope_of(ledger, this)
+
+
+def _claim_name(ledger: Ledger, this: _Script) -> None:
+    """Give the script row 1 if that is free. Raises ConfigError if another consumer has it."""
+    original = _Script(this.name, *ledger.execute(_ROWS).fetchall()[0])
+    if this.queue == original.queue or not this.is_beside(original):
+        promote = "UPDATE OR IGNORE kit_scripts SET rowid = 1, file = ?, queue = ? WHERE rowid = 0"
+        ledger.execute(promote, *this[1:])
+    ledger.execute(_ADD_ROW, 1, *this[1:])
+    claimant = _Script(this.name, *ledger.execute(_CLAIMANT).fetchone())
+    if this.queue != claimant.queue and this.is_beside(claimant):
+        raise ConfigError(
+            f"{Path(this.file).name} se llama {this.name}, como {Path(claimant.file).name}, y cada"
+            f' uno se saltaría los eventos del otro: cambia Consumer("{this.name}", …), en'
+            f" {this.place_of(this.name)}, para darle su propio nombre."
         )
-    stored = [_Script(name, *row) for row in ledger.execute(_ROWS).fetchall()]
-    original, *copies = stored or [first]
-    stored_copy = next((one for one in copies if one.file == this.file or one.queue == queue), None)
-    is_copy = this.file != original.file and (ROOT / original.file).exists()
-    if this == original or (is_copy and queue == original.queue):
-        return ""
-    if is_copy:
-        if not is_ephemeral:
-            raise ConfigError(
-                f"{Path(file).name} se llama {name}, como {Path(original.file).name}, y cada uno"
-                f' se saltaría los eventos del otro: cambia Consumer("{name}", …), en'
-                f" {this.place_of(name)}, para darle su propio nombre."
-            )
-        return (stored_copy or this).queue
-    if stored_copy and queue != original.queue:
-        return stored_copy.queue
-    if not is_ephemeral:
-        ledger.execute("UPDATE kit_scripts SET file = ?, queue = ? WHERE rowid = 1", *this[1:])
+
+
+def _scope_of(ledger: Ledger, this: _Script) -> str:
+    """Return the scope of a copy, or "" for the original, whose new file or queue is noted."""
+    original, *copies = (_Script(this.name, *row) for row in ledger.execute(_ROWS).fetchall())
+    stored = next((one for one in copies if one.file == this.file or one.queue == this.queue), None)
+    if this.queue != original.queue and (stored or this.is_beside(original)):
+        return (stored or this).queue
+    if this != original and not this.is_beside(original):
+        rename = "UPDATE kit_scripts SET file = ?, queue = ? WHERE queue = ?"
+        ledger.execute(rename, *this[1:], original.queue)
     return ""
 
 
@@ -128,14 +116,14 @@ def _other_owners_of_queue(this: _Script, state_dir: Path) -> Iterator[_Script]:
     for other in map(_listed, CONSUMERS):
         if other.queue == this.queue and other.file != this.file and (ROOT / other.file).exists():
             yield other
-    for other in _originals_in(state_dir):
+    for other in _claimants_in(state_dir):
         is_rival = other.queue == this.queue and other.name != this.name and other.file != this.file
         # Its script may have been edited since it last ran.
         if is_rival and other.line_with(other.name) and other.line_with(other.queue):
             yield other
 
 
-def _originals_in(state_dir: Path) -> Iterator[_Script]:
+def _claimants_in(state_dir: Path) -> Iterator[_Script]:
     for file in sorted(state_dir.glob("*.db")):
         if file.stem != "users":  # The service must be the first to open its file (wal.py).
             with (
@@ -143,7 +131,7 @@ def _originals_in(state_dir: Path) -> Iterator[_Script]:
                 # With mode=ro, SQLite would leave a -shm file behind.
                 closing(sqlite3.connect(sqlite_uri(file, "mode=rw"), uri=True)) as db,
             ):
-                yield from [_Script(file.stem, *row) for row in db.execute(f"{_ROWS} LIMIT 1")]
+                yield from [_Script(file.stem, *row) for row in db.execute(_CLAIMANT)]
 
 
 def read_script_queues(ledger: Ledger) -> list[str]:

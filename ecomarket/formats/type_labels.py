@@ -30,7 +30,8 @@ _OTHER_TYPE = re.compile(
 # A participle alone may describe any option of a new user, as in "newsletter": "disabled". It is
 # about the user only as its status. A verb, such as "delete", describes no option.
 _PARTICIPLE = re.compile(f"(?=.*(?:ed|d[oa]|baja)$)(?:{_CHANGE})")
-_STATUS = re.compile(f"x?(?:{_USER})*(?:status|state|estado|{_USER})(?:(?:del?|dela)?(?:{_USER}))?")
+_OF_USER = f"(?:(?:del?|dela)?(?:{_USER})){{0,2}}"
+_STATUS = re.compile(f"x?{_OF_USER}(?:status|state|estado|{_USER}){_OF_USER}")
 _FLAG = re.compile(f"(?:is)?(?:{_CHANGE})")  # such as "deleted": true
 _METADATA = re.compile("meta|metadata|metadatos|headers?|cabeceras?|contexto?")
 _MAX_TYPE_LENGTH = 255  # as in the AMQP property

@@ -203,7 +203,7 @@ def test_a_type_under_another_label_is_a_dead_letter_that_names_it(label):
         {"Status": "disabled"},
         {"user_account_status": "deleted"},
         {"account": "disabled"},
-        {"estado_de_la_cuenta": "eliminada"},
+        {"estado_de_la_cuenta_del_usuario": "eliminada"},
         {"metadata": {"state": "dado de baja"}},
         {"newsletter": "user.disabled"},
         {"asunto": "baja_de_usuario"},

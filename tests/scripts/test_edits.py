@@ -215,9 +215,10 @@ def test_what_a_script_did_with_an_ephemeral_queue_stays_done_with_its_durable_o
         ["a look one ephemeral new", "b sms one durable new", "a look one ephemeral done"],
         ["a sms one ephemeral new", "b sms two durable new", "a sms three ephemeral done"],
         ["a sms one durable new", "b sms one durable done", "a sms two durable done"],
-        ["a sms one durable new", "b sms two ephemeral new", "b sms three ephemeral done"],
+        ["b sms one ephemeral new", "a sms one durable done", "b sms two ephemeral new"],
+        ["a sms one ephemeral new", "b sms two durable new", "b sms three durable done"],
     ],
-    ids=lambda starts: starts[-1],
+    ids=", ".join,
 )
 def test_a_script_keeps_what_it_has_done_whoever_claims_its_name_or_queue(edited, kit, starts):
     event = events.user_created("Ana", "ana@eco.example")
