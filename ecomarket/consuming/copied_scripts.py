@@ -29,6 +29,7 @@ TABLE = "CREATE TABLE IF NOT EXISTS kit_scripts (file TEXT, queue TEXT UNIQUE);"
 _ROWS = "SELECT file, queue FROM kit_scripts ORDER BY rowid"
 _CLAIMANT = "SELECT file, queue FROM kit_scripts WHERE rowid = 1"
 _ADD_ROW = "INSERT OR IGNORE INTO kit_scripts (rowid, file, queue) SELECT ?, ?, ?"
+_RENAME = "UPDATE kit_scripts SET file = ?, queue = ? WHERE queue = ?"
 
 
 class _Script(NamedTuple):
@@ -68,7 +69,7 @@ def admit(ledger: Ledger, name: str, queue: str, is_ephemeral: bool) -> str:
             f" en {this.place_of(queue)}, para darle su propia cola."
         )
     if owner:  # It may have begun its ledger before the owner came.
-        return "" if ledger.execute(_ROWS).fetchall()[:1] == [this[1:]] else queue
+        return "" if read_script_queues(ledger)[:1] == [queue] else queue
     first = _listed(name) if name in CONSUMERS else this
     row = 0 if is_ephemeral and name not in CONSUMERS else 1
     ledger.execute(f"{_ADD_ROW} WHERE NOT EXISTS (SELECT 1 FROM kit_scripts)", row, *first[1:])
@@ -98,10 +99,11 @@ def _scope_of(ledger: Ledger, this: _Script) -> str:
     original, *copies = (_Script(this.name, *row) for row in ledger.execute(_ROWS).fetchall())
     stored = next((one for one in copies if one.file == this.file or one.queue == this.queue), None)
     if this.queue != original.queue and (stored or this.is_beside(original)):
+        if stored and not this.is_beside(stored):  # The queue of its row stays: it is its scope.
+            ledger.execute(_RENAME, this.file, stored.queue, stored.queue)
         return (stored or this).queue
     if this != original and not this.is_beside(original):
-        rename = "UPDATE kit_scripts SET file = ?, queue = ? WHERE queue = ?"
-        ledger.execute(rename, *this[1:], original.queue)
+        ledger.execute(_RENAME, *this[1:], original.queue)
     return ""
 
 

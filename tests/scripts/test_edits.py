@@ -212,7 +212,7 @@ def test_what_a_script_did_with_an_ephemeral_queue_stays_done_with_its_durable_o
     "starts",
     [
         ["a sms one ephemeral new", "b sms two ephemeral new", "b sms two durable done"],
-        ["a look one ephemeral new", "b sms one durable new", "a look one ephemeral done"],
+        ["a look one ephemeral new", "b sms one durable new", "c look one ephemeral done"],
         ["a sms one ephemeral new", "b sms two durable new", "a sms three ephemeral done"],
         ["a sms one durable new", "b sms one durable done", "a sms two durable done"],
         ["b sms one ephemeral new", "a sms one durable done", "b sms two ephemeral new"],
@@ -231,6 +231,17 @@ def test_a_script_keeps_what_it_has_done_whoever_claims_its_name_or_queue(edited
         kit.publish_event(event)
         assert consumer.end() == 0
         assert ("procesados 1." if outcome == "new" else "duplicados 1") in consumer.text()
+
+
+def test_a_script_that_came_after_an_ephemeral_one_keeps_its_claim_under_another_file(edited):
+    edited.edit(LOYALTY, *OWN_QUEUE, '"loyalty"', '"sms"', save_as="sms.py")
+    edited.edit("sms.py", '"sms_queue"', '"look_queue"', save_as="look.py")
+    edited.run("look.py", "--ephemeral", "--idle-timeout", "0.1")
+    start_and_stop(edited, "sms.py")
+    (edited.folder / "sms.py").rename(edited.folder / "texts.py")
+    start_and_stop(edited, "texts.py")
+    edited.edit("texts.py", '"sms"', '"push"', save_as="push.py")
+    assert "sms_queue es la cola de sms" in edited.run("push.py", *ONE, code=78)
 
 
 @pytest.mark.parametrize("how", ["in place", "with its file"])
