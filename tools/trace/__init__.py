@@ -10,6 +10,7 @@ tracker.py      the entry point: passes each event to one of the next four modul
     republishing.py recognises a retry, a dead letter or a replay, and finds its original
   deliveries.py   deliveries and acknowledgements
   inference.py    what the broker does by itself, inferred from its message counts
+    restarts.py     what a restart has lost
 _control_traffic.py  what the tracker leaves out: a framework's own monitoring
 publishes.py    what each publisher has sent, and what the broker has answered
 pending_confirms.py  the messages that wait for a confirm, for publishing.py and publishes.py

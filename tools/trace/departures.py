@@ -3,10 +3,13 @@
 from dataclasses import dataclass
 
 from tools.trace import risks, sentences
+from tools.trace.broker_queue import BrokerQueue
 from tools.trace.copies import MessageCopy
 from tools.trace.entries import GONE, LOST, REJECTED, UNKNOWN
 from tools.trace.sentences import DeadLetterTargets
 from tools.trace.topology import Topology, UnknownRoute
+
+TTL_MARGIN_S = 0.2  # The broker starts a message's TTL slightly before the tracker does.
 
 
 @dataclass(frozen=True)
@@ -58,6 +61,29 @@ def build_rejection_departure(
         consumer, exchange, topology.has_exchange(exchange)
     )
     return QueueDeparture(why, state=LOST, reason=REJECTED, loss=risks.UNROUTABLE_DEAD_LETTERS)
+
+
+def build_expiry(topology: Topology, copy: MessageCopy, at: float) -> QueueDeparture | None:
+    """Return the departure of a copy whose TTL, or that of its queue, has run out."""
+    queue = copy.queue
+    ttl_s = topology.message_ttl_s(queue)
+    waited_s = at + TTL_MARGIN_S - copy.since
+    if not any(0 < limit_s < waited_s for limit_s in (ttl_s, copy.expires_s)):
+        return None
+    targets = dead_letter_targets(topology, copy)
+    if not 0 < ttl_s < waited_s:
+        why = sentences.describe_message_ttl_expired(queue, copy.expires_s, targets)
+    elif targets and topology.is_retry_queue(queue):
+        why = sentences.describe_retry_delay_elapsed(ttl_s, targets, copy.attempt)
+    else:
+        why = sentences.describe_queue_ttl_expired(queue, ttl_s, targets)
+    return QueueDeparture(why, targets)
+
+
+def build_temporary_queue_loss(queue: BrokerQueue) -> QueueDeparture:
+    why = sentences.describe_temporary_queue_loss(queue.name, queue.exclusive)
+    loss = risks.EXCLUSIVE if queue.exclusive else risks.AUTO_DELETE
+    return QueueDeparture(why, state=LOST, loss=loss)
 
 
 def build_overflow_departure(

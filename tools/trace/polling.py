@@ -32,6 +32,9 @@ TOPOLOGY_INTERVAL_S = 2.0  # A declaration on the wire triggers an earlier read.
 RECONNECT_INTERVAL_S = 1.0
 LISTING_DELAY_S = 0.05  # The management API needs this long to list a new queue.
 RECOVERY_S = 8.0  # For this long after it starts, a broker may list only some queues, or none.
+# Grace periods: how long a queue may count too few messages before they are considered missing.
+GRACE_S = 1.0  # A message is counted only when it is on disk, which takes a moment.
+LISTING_GRACE_S = 8.0  # The management API's counts lag.
 
 
 @dataclass(frozen=True)

@@ -43,7 +43,7 @@ class QueueRowBuilder:
         programs: tuple[ClientProgram, ...],
         ready: Mapping[str, int],
         unacked: Mapping[str, int],
-        restart_counts: Mapping[str, tuple[int, int]],
+        restart_counts: Mapping[str, tuple[int, ...]],
         with_losses: Collection[str] = (),
     ) -> tuple[Queue, ...]:
         """Return the queues with their counts and retry queues, in the order of the page.

@@ -404,18 +404,26 @@ def describe_restart_survival(queue: str) -> str:
     return f"El broker ha vuelto: el mensaje estaba en disco, y sigue en {queue}."
 
 
-def describe_loss_in_restart(queue: str, persistent: bool, confirmed: bool) -> str:
-    if not persistent:
-        return (
-            "El broker se paró y lo ha perdido: se publicó sin pedir que se guardara en disco"
-            f" (nivel 1), y {queue} es una cola clásica."
-        )
-    if not confirmed:
-        return (
-            "El broker murió antes de escribirlo en disco. Nadie esperaba su confirmación, y"
-            " nadie se ha enterado."
-        )
+def describe_transient_loss(queue: str) -> str:
+    return (
+        "El broker se paró y lo ha perdido: se publicó sin pedir que se guardara en disco"
+        f" (nivel 1), y {queue} es una cola clásica."
+    )
+
+
+def describe_unconfirmed_loss() -> str:
+    return (
+        "El broker murió antes de escribirlo en disco. Nadie esperaba su confirmación, y"
+        " nadie se ha enterado."
+    )
+
+
+def describe_loss_in_restart(queue: str) -> str:
     return f"El broker se paró, y al volver ya no está en {queue}."
+
+
+def describe_unknown_fate_in_restart(queue: str) -> str:
+    return f"El broker ha vuelto, y la cuenta de {queue} no dice si este mensaje sigue en ella."
 
 
 def describe_queue_deleted(queue: str) -> str:

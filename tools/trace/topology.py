@@ -238,6 +238,10 @@ class Topology:
             and definition.arguments.get("x-delayed-retry-type", "disabled") != "disabled"
         )
 
+    def has_exact_count(self, queue: str) -> bool:
+        """Return whether the queue's count is that of the messages that wait in it."""
+        return not (self.uses_delayed_retry(queue) or self.is_stream(queue))
+
     def is_stream(self, queue: str) -> bool:
         return queue in self.queues and self.queues[queue].kind == "stream"
 

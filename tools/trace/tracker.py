@@ -260,6 +260,7 @@ class MessageTracker:
             self._new_bindings.add(event.bound)
         if event.purged:
             self.inference.purged_at[event.purged] = event.at
+        self.inference.restarts.forget(event.purged or event.deleted)
         if retry_delay_s(event.declared):
             self.state.rows.declared_at[event.declared] = event.at
 
@@ -278,7 +279,6 @@ class MessageTracker:
     def _on_broker_back(self, event: events.BrokerBack) -> None:
         if self.state.broker == "down":
             self.state.processes.on_broker_started(event.at)
-            self.inference.on_broker_started(event.at)
         self.state.broker = "up"
         self.state.topology_changed_at = event.at
 

@@ -1,0 +1,202 @@
+"""After a restart, the tracker may say that it does not know, but is never wrong."""
+
+import random
+from dataclasses import dataclass
+
+import pytest
+
+from tests.support.written_wire import WrittenWire
+from tools.trace.entries import GONE, LOST, SURVIVED, UNKNOWN
+from tools.trace.topology import BrokerQueue, Topology
+from tools.wire.events import BrokerBack, BrokerGone, Message, TopologyChanged
+
+SEEDS = 400
+
+
+def wire_with(kind="classic", **details) -> WrittenWire:
+    return WrittenWire(Topology([BrokerQueue("q", kind=kind, **details)]))
+
+
+def publish(wire, name, level):
+    publisher = wire.connect("tienda")
+    if tag := wire.publish(publisher, Message(name, "", "q"), level=level):
+        wire.confirm(publisher, tag)
+
+
+def restart(wire):
+    wire.handle(BrokerGone, 0)
+    wire.handle(BrokerBack, 0)
+    wire.set_topology(wire.tracker.state.topology)
+
+
+def count_until_certain(wire, ready, **more):
+    for _ in range(2):
+        wire.count(after_s=9, q=ready, **more)
+
+
+def fates(wire) -> dict[str, str]:
+    """Return the last verdict on each message that has one."""
+    verdicts = ((step.message, step.reason or step.state) for step in wire.steps)
+    return {name: fate for name, fate in verdicts if fate in (LOST, SURVIVED, UNKNOWN, GONE)}
+
+
+def restart_counts(wire) -> tuple[int, ...]:
+    [queue] = wire.snapshot().queues
+    return queue.restart_counts
+
+
+@pytest.mark.parametrize(
+    "kind, older, levels, after, expected",
+    [
+        ("classic", 1, [1], 1, [LOST]),
+        ("classic", 1, [1], 2, [SURVIVED]),  # The network was cut.
+        ("classic", 9, [1, 2, 3], 11, [LOST, SURVIVED, SURVIVED]),
+        ("classic", 9, [1, 2, 3], 5, [LOST, UNKNOWN, SURVIVED]),
+        ("classic", 9, [1, 2, 3], 1, [LOST, LOST, SURVIVED]),
+        ("classic", 9, [1, 2, 3], 0, [LOST, LOST, LOST]),
+        ("classic", 0, [3, 3], 1, [UNKNOWN, UNKNOWN]),
+        ("classic", 1, [1, 3], 9, [UNKNOWN, SURVIVED]),  # Somebody has published unseen.
+        ("quorum", 0, [1, 2], 2, [SURVIVED, SURVIVED]),
+        ("quorum", 0, [1, 2], 1, [UNKNOWN, UNKNOWN]),
+    ],
+)
+def test_a_count_says_how_many_are_missing_and_not_which(kind, older, levels, after, expected):
+    wire = wire_with(kind)
+    wire.count(q=older)
+    for number, level in enumerate(levels):
+        publish(wire, str(number), level)
+    restart(wire)
+    count_until_certain(wire, after)
+    assert fates(wire) == {str(number): fate for number, fate in enumerate(expected)}
+
+
+def test_a_quorum_queue_that_has_no_leader_yet_has_lost_nothing():
+    wire = wire_with("quorum")
+    publish(wire, "a", 2)
+    restart(wire)
+    for ready in 0, 0, 0, 1, 1:
+        wire.count(after_s=2, q=ready)
+    assert fates(wire) == {"a": SURVIVED}
+
+
+def test_a_count_that_crosses_a_delivery_proves_nothing():
+    wire = wire_with()
+    wire.count(q=1)
+    publish(wire, "a", 1)
+    restart(wire)
+    wire.deliver(wire.consume("caja", "q"), "q", Message("older", "", "q"))
+    wire.count(q=1)  # It was taken before the delivery.
+    count_until_certain(wire, 0)
+    assert fates(wire) == {"a": LOST}
+
+
+def test_what_an_unseen_consumer_may_have_taken_is_not_called_lost():
+    wire = wire_with()
+    publish(wire, "a", 3)
+    restart(wire)
+    count_until_certain(wire, 0, consumers={"q": 1})
+    assert (fates(wire), restart_counts(wire)) == ({"a": UNKNOWN}, ())
+
+
+def test_what_has_expired_while_the_broker_was_down_is_not_still_there():
+    wire = wire_with(arguments={"x-message-ttl": 30_000})
+    publish(wire, "a", 3)
+    wire.at += 20
+    publish(wire, "b", 2)
+    restart(wire)
+    count_until_certain(wire, 1)
+    assert fates(wire) == {"a": GONE, "b": SURVIVED}
+
+
+@pytest.mark.parametrize("durable", [False, True])
+def test_a_queue_that_does_not_come_back_has_lost_its_copies(durable):
+    wire = wire_with(durable=durable)
+    publish(wire, "a", 3)
+    wire.handle(BrokerGone, 0)
+    wire.handle(BrokerBack, 0)
+    wire.set_topology(Topology([]))
+    assert fates(wire) == {"a": LOST}
+
+
+@pytest.mark.parametrize("followed", [0, 1])
+def test_the_counts_of_a_restart_include_messages_that_waited_before_the_board(followed):
+    wire = wire_with()
+    if followed:
+        publish(wire, "a", 2)
+    wire.count(q=51)
+    wire.handle(BrokerGone, 0)
+    assert restart_counts(wire) == ()
+    wire.handle(BrokerBack, 0)
+    count_until_certain(wire, 1)
+    assert restart_counts(wire) == (51, 1)
+    wire.handle(BrokerGone, 0)
+    assert restart_counts(wire) == ()
+
+
+@pytest.mark.parametrize("change", ["publish", "purged", "deleted"])
+def test_the_counts_of_a_restart_go_with_the_next_change_of_the_queue(change):
+    wire = wire_with()
+    publish(wire, "a", 2)
+    restart(wire)
+    count_until_certain(wire, 1)
+    assert restart_counts(wire) == (1, 1)
+    if change == "publish":
+        publish(wire, "b", 2)
+    else:
+        wire.handle(TopologyChanged, wire.connect("caja"), "/", **{change: "q"})
+    assert restart_counts(wire) == ()
+
+
+@pytest.mark.parametrize("ready, fate", [(2, UNKNOWN), (52, SURVIVED)])
+def test_a_restart_has_no_counts_if_something_was_published_between_them(ready, fate):
+    wire = wire_with()
+    publish(wire, "a", 2)
+    wire.count(q=51)
+    restart(wire)
+    publish(wire, "b", 2)
+    count_until_certain(wire, ready)
+    assert (restart_counts(wire), fates(wire)) == ((), {"a": fate})
+
+
+@dataclass
+class Stored:
+    """A message in the queue of an imagined broker."""
+
+    name: str
+    level: int
+
+
+@pytest.mark.parametrize("ending", ["cut", "stop", "kill"])
+def test_generated_restarts_get_no_wrong_verdict(ending, monkeypatch):
+    monkeypatch.setattr("tools.trace.copies.MAX_COPIES_PER_QUEUE", 6)
+    seen = set()
+    for seed in range(SEEDS):
+        draw = random.Random(seed)
+        kind = draw.choice(["classic", "quorum"])
+        wire = wire_with(kind)
+        queue = [Stored(f"older {n}", draw.randint(1, 3)) for n in range(draw.randint(0, 4))]
+        wire.count(q=len(queue))
+        for number in range(draw.randint(0, 8)):
+            queue.append(Stored(f"seen {number}", draw.randint(1, 3)))
+            publish(wire, queue[-1].name, queue[-1].level)
+        consumer = wire.consume("caja", "q")
+        for held in queue[: draw.randint(0, 2)]:
+            wire.deliver(consumer, "q", Message(held.name, "", "q"))
+        wire.close(consumer)
+        if ending != "cut" and kind == "classic":
+            queue = [one for one in queue if one.level > 1]
+        if ending == "kill":
+            queue = [one for one in queue if one.level == 3 or draw.random() < 0.7]
+        survivors = {one.name for one in queue}
+        restart(wire)
+        for number in range(draw.randint(0, 2)):
+            queue.append(Stored(f"later {number}", 3))
+            publish(wire, queue[-1].name, 3)
+        consumer = wire.consume("caja", "q")
+        for _ in range(min(len(queue), draw.randint(0, 2))):
+            wire.settle(consumer, wire.deliver(consumer, "q", Message(queue.pop(0).name, "", "q")))
+        count_until_certain(wire, len(queue))
+        for name, fate in fates(wire).items():
+            assert fate in (UNKNOWN, SURVIVED if name in survivors else LOST), (seed, name)
+            seen.add(fate)
+    assert seen == ({SURVIVED} if ending == "cut" else {SURVIVED, LOST, UNKNOWN})

@@ -1,0 +1,203 @@
+"""Say what a restart of the broker has done to each copy.
+
+A count says how many messages are missing, but never which. The missing ones are all that the queue
+had at the stop, plus what has entered since, minus what has left, minus its count. A cut in the
+network looks like a restart, so no copy is lost unless something is missing.
+"""
+
+from dataclasses import dataclass
+
+from tools.trace import departures, risks, sentences
+from tools.trace.broker_queue import BrokerQueue
+from tools.trace.copies import MessageCopy
+from tools.trace.departures import QueueDeparture
+from tools.trace.entries import LOST, SURVIVED, UNKNOWN
+from tools.trace.polling import GRACE_S, LISTING_GRACE_S, QueueCounts
+from tools.trace.state import TrackerState
+
+LEADER_GRACE_S = 8.0  # After a restart, a quorum queue counts nothing until it has a leader.
+
+
+@dataclass
+class _Recovery:
+    """A queue whose messages have not been accounted for since the broker stopped."""
+
+    queue: BrokerQueue  # As it was at the stop.
+    before: int  # Its messages then, ready and unacked.
+    surplus: int  # How many it should have beyond TrackerState.ready, which each count replaces.
+    is_watched: bool  # No message has left it unseen.
+    # What the last count gave: the missing messages, and whether there was an unseen consumer.
+    last_result: tuple[int, bool] | None = None
+    differs_since: float = 0.0  # Since when no count has been as expected.
+
+    @property
+    def grace_period_s(self) -> float:
+        if self.queue.is_counted_from_listing:
+            return LISTING_GRACE_S
+        return GRACE_S if self.queue.kind == "classic" else LEADER_GRACE_S
+
+    def is_volatile(self, copy: MessageCopy) -> bool:
+        """Return whether every real restart loses the copy (docs/facts.md, broker 9)."""
+        is_transient = self.queue.kind == "classic" and not copy.persistent
+        return is_transient or self.queue.exclusive or not self.queue.durable
+
+    def is_guaranteed(self, copy: MessageCopy) -> bool:
+        """Return whether the broker has confirmed that the copy is on disk."""
+        is_stored = copy.persistent or self.queue.kind == "quorum"
+        return copy.confirmed and is_stored and not self.is_volatile(copy)
+
+
+class RestartAuditor:
+    """Compares each queue's count after a restart with what the queue should hold."""
+
+    def __init__(self, state: TrackerState) -> None:
+        self._state = state
+        self._copies = state.copies
+        self._recoveries: dict[str, _Recovery] = {}  # By queue.
+        self._stopped_at = 0.0
+
+    def is_recovering(self, queue: str) -> bool:
+        return queue in self._recoveries
+
+    @property
+    def awaits_another_count(self) -> bool:
+        return any(recovery.last_result for recovery in self._recoveries.values())
+
+    def on_broker_stopped(self, at: float) -> None:
+        """Note what each queue holds. Call it after the unacked copies have been requeued."""
+        state = self._state
+        self._stopped_at = at
+        earlier, self._recoveries = self._recoveries, {}
+        for name, queue in state.topology.queues.items():
+            has_unfollowed_deliveries = self._copies.is_full and queue.unacked
+            is_watched = not (
+                state.unseen_consumers[name] or state.rates or has_unfollowed_deliveries
+            )
+            # Only the management API counts those deliveries, and its count lags.
+            expected = state.ready[name] + (0 if is_watched else queue.unacked)
+            if name in earlier:  # It has stopped again before its count was certain.
+                expected += earlier[name].surplus
+                is_watched &= earlier[name].is_watched
+            before = max(expected, len(self._copies.ready_in_queue(name)))
+            if before and state.topology.has_exact_count(name):
+                surplus = before - state.ready[name]
+                self._recoveries[name] = _Recovery(queue, before, surplus, is_watched)
+        state.restart_counts = dict.fromkeys(self._recoveries, ())
+
+    def forget(self, queue: str) -> None:
+        """Stop comparing a queue that has been emptied or deleted."""
+        self._recoveries.pop(queue, None)
+        self._state.restart_counts.pop(queue, None)
+
+    def on_topology_listed(self, at: float) -> None:
+        """Report the copies of the queues that have not come back."""
+        state = self._state
+        for name in {*self._recoveries, *state.restart_counts} - state.topology.queues.keys():
+            recovery = self._recoveries.get(name)
+            self.forget(name)
+            if recovery and name not in state.topology.omitted:
+                copies = self._copies_from_before_the_stop(name)
+                self._note_unfollowed_losses(name, recovery.before - len(copies), at)
+                for copy in copies:
+                    state.dead_letter_or_drop(copy, _explain_loss(copy, recovery, True), at)
+
+    def handle_counts(self, counts: QueueCounts, at: float, compare: bool) -> None:
+        """Call it just before the counts replace TrackerState.ready."""
+        state = self._state
+        for name, recovery in list(self._recoveries.items()):
+            recovery.is_watched &= not state.rates
+            if compare and state.broker == "up" and name in counts.ready:
+                self._compare(recovery, counts, at)
+        for name, recovery in self._recoveries.items():
+            recovery.surplus += state.ready[name] - counts.ready.get(name, 0)
+
+    def _compare(self, recovery: _Recovery, counts: QueueCounts, at: float) -> None:
+        """Report the fates once two counts agree, because one may cross a publish or a delivery."""
+        state = self._state
+        name = recovery.queue.name
+        copies = self._copies.ready_in_queue(name)
+        missing = max(state.ready[name] + recovery.surplus, len(copies)) - counts.ready[name]
+        result = missing, state.unseen_consumers[name] > 0
+        is_repeated, recovery.last_result = result == recovery.last_result, result
+        is_as_expected = result == (0, False)
+        if is_as_expected or not recovery.differs_since:
+            recovery.differs_since = 0.0 if is_as_expected else counts.asked_at
+        has_waited = counts.asked_at >= recovery.differs_since + recovery.grace_period_s
+        if not (is_repeated and has_waited):
+            return
+        del self._recoveries[name]
+        for copy in copies:
+            if missing > 0 and (expiry := departures.build_expiry(state.topology, copy, at)):
+                state.dead_letter_or_drop(copy, expiry, at)
+                missing -= 1
+        copies = self._copies.ready_in_queue(name)
+        has_overflowed = any(copy.exceeded_limit for copy in copies)
+        recovery.is_watched &= not (state.unseen_consumers[name] or (has_overflowed and missing))
+        # A copy that has only just entered may not be counted yet.
+        entered = sum(self._stopped_at < copy.since < counts.asked_at - GRACE_S for copy in copies)
+        self._report(recovery, missing, counts.ready[name] - entered, at)
+
+    def _report(self, recovery: _Recovery, missing: int, room: int, at: float) -> None:
+        state = self._state
+        name = recovery.queue.name
+        fates = _decide_fates(self._copies_from_before_the_stop(name), recovery, missing, room)
+        if name in state.restart_counts and recovery.is_watched and 0 <= missing <= recovery.before:
+            state.restart_counts[name] = recovery.before, recovery.before - missing
+        self._note_unfollowed_losses(name, missing - list(fates.values()).count(LOST), at)
+        for copy, fate in fates.items():
+            if fate == SURVIVED:
+                state.emit_log_step(copy, sentences.describe_restart_survival(name), at, SURVIVED)
+            elif fate == LOST:
+                state.dead_letter_or_drop(copy, _explain_loss(copy, recovery, False), at)
+            else:
+                why = sentences.describe_unknown_fate_in_restart(name)
+                state.dead_letter_or_drop(copy, departures.build_unknown_departure(why), at)
+
+    def _copies_from_before_the_stop(self, queue: str) -> list[MessageCopy]:
+        copies = self._copies.ready_in_queue(queue)
+        return [copy for copy in copies if copy.since <= self._stopped_at]
+
+    def _note_unfollowed_losses(self, queue: str, count: int, at: float) -> None:
+        """Tell the page, before it counts the steps, that they add up to too little."""
+        if count > 0:
+            self._state.unfollowed_losses.add(queue)
+            self._state.emit_snapshot(at)
+
+
+def _decide_fates(
+    copies: list[MessageCopy], recovery: _Recovery, missing: int, room: int
+) -> dict[MessageCopy, str]:
+    """Return LOST, SURVIVED or UNKNOWN for each copy. At most `room` of them are in the queue."""
+    volatile = sum(map(recovery.is_volatile, copies))
+    guaranteed = sum(map(recovery.is_guaranteed, copies))
+
+    def fate_of(copy: MessageCopy) -> str:
+        is_guaranteed = recovery.is_guaranteed(copy)
+        if missing > 0 and recovery.is_volatile(copy):
+            return LOST
+        if not recovery.is_watched:
+            return UNKNOWN
+        if room <= 0 or (room == guaranteed and not is_guaranteed):
+            return LOST
+        if missing in (0, volatile) or (is_guaranteed and guaranteed <= room):
+            return SURVIVED
+        return UNKNOWN
+
+    return {copy: fate_of(copy) for copy in copies}
+
+
+def _explain_loss(copy: MessageCopy, recovery: _Recovery, is_queue_gone: bool) -> QueueDeparture:
+    name = recovery.queue.name
+    if recovery.queue.is_temporary and (is_queue_gone or recovery.queue.exclusive):
+        return departures.build_temporary_queue_loss(recovery.queue)
+    if not recovery.queue.durable:
+        why, rule = sentences.describe_non_durable_queue_loss(name), risks.NOT_DURABLE
+    elif is_queue_gone:
+        why, rule = sentences.describe_unexplained_queue_loss(name), None
+    elif recovery.is_volatile(copy):
+        why, rule = sentences.describe_transient_loss(name), risks.TRANSIENT
+    elif copy.publisher and not copy.confirmed:
+        why, rule = sentences.describe_unconfirmed_loss(), risks.UNCONFIRMED
+    else:
+        why, rule = sentences.describe_loss_in_restart(name), None
+    return QueueDeparture(why, state=LOST, loss=rule)
