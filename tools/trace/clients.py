@@ -306,7 +306,6 @@ class Processes:
             risks.TRANSIENT: not event.persistent,
         }
         known.risks = {rule: [""] for rule in known.risks if is_still_broken.get(rule)}
-        known.losses = {rule: known.losses[rule] for rule in known.losses if rule in known.risks}
         known.connects_anew = True
         known.pid = new.pid
         self.merge(new, into=known)
@@ -353,7 +352,9 @@ class Processes:
         it had a queue of the same name, but not this message.
         """
         cause = self.get(publisher)
-        if not (cause and (cause.has_broken(rule) or cause.has_broken(rule, queue))):
+        # A transient message is its publisher's doing, even if that has been corrected since.
+        is_proven = rule is risks.TRANSIENT and cause and cause.is_foreign
+        if not (is_proven or (cause and (cause.has_broken(rule) or cause.has_broken(rule, queue)))):
             declarers = (each for each in reversed(self._processes) if each.has_broken(rule, queue))
             cause = next(declarers, None)
         if cause:

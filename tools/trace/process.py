@@ -67,7 +67,7 @@ class ClientProcess:
     addressed: list[str] = field(default_factory=list)  # Its keys for the default exchange.
     # Each broken rule, with the queues that showed it. For a rule about publishing, that is "".
     risks: dict[ReliabilityRule, list[str]] = field(default_factory=dict)
-    # Those of `risks` that have lost a message, with the queues in which that happened.
+    # The rules that have lost a message, with the queues of that. Correcting one does not undo it.
     losses: dict[ReliabilityRule, list[str]] = field(default_factory=dict)
     lost_at: float = 0.0  # When a queue last lost a message because of it. It may have ended.
     # Whether its first message was persistent, was mandatory, and asked for a confirm.

@@ -68,15 +68,16 @@ def _current_violations(processes: list[ClientProcess], at: float) -> Iterator[R
 
     A program's next run replaces its findings, except those that have lost a message."""
     for position, process in enumerate(processes):
-        if not process.risks or _is_forgotten(process, at):
+        if not (process.risks or process.losses) or _is_forgotten(process, at):
             continue
         later = [] if process.connections else processes[position + 1 :]
         successors = [other for other in later if other.is_role_determined]
         is_replaced = any(other.is_next_run_of(process) for other in successors)
-        name = process.name
-        if any(other.name == name for other in successors):
-            name = sentences.format_earlier_program_name(name)
+        is_name_taken = any(other.name == process.name for other in successors)
         for rule, queues in (process.risks | process.losses).items():
+            name = process.name
+            if is_name_taken or rule not in process.risks:
+                name = sentences.format_earlier_program_name(name)
             if rule in process.losses or not is_replaced:
                 yield RuleViolation(rule, process, name, queues[-1])
 
