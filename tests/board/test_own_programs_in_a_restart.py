@@ -8,6 +8,8 @@ import re
 import pika
 import pytest
 
+from ecomarket.events import decode
+from tests.support.board_process import Board
 from tests.support.browser import PROJECTOR, box, check_layout, expect, has_totals
 from tests.support.own_programs import Student
 from tools.trace.copies import MAX_COPIES_PER_QUEUE
@@ -99,12 +101,69 @@ def test_losses_say_al_menos_in_a_queue_whose_messages_were_not_all_followed(own
     expect(box(page, "pedidos")).to_contain_text(f"{too_many} listos")
     restart_broker(student)
     assert own_kit.depth("antiguos") == own_kit.depth("pedidos") == 0
-    expect(box(page, "antiguos").locator(".note")).to_have_text("al menos 7 perdidos")
+    expect(box(page, "antiguos").locator(".note > *")).to_have_text(
+        ["14 antes del reinicio, 0 después", "al menos 7 perdidos"]
+    )
     # Messages that are published before the board knows their queue are followed beyond the limit.
     bounds = [f"al menos {count}" for count in range(MAX_COPIES_PER_QUEUE, too_many + 1)]
     true_notes = re.compile(f"^({too_many}|{'|'.join(bounds)}) perdidos$")
-    expect(box(page, "pedidos").locator(".note")).to_have_text(true_notes)
+    expect(box(page, "pedidos").locator(".note .lost")).to_have_text(true_notes)
     check_layout(page, "many-losses", PROJECTOR)
+
+
+@pytest.mark.also_on_rabbitmq("3.10", reason="its classic queues have another store")
+def test_a_restart_is_told_as_far_as_the_counts_tell_it(own_kit, page):
+    """Each queue holds messages from before the board. Its publisher is corrected afterwards."""
+    kinds = {"nuevos": PERSISTENT, "dudosos": None, "olvidados": None}
+    with own_kit.channel() as channel:
+        for queue, properties in kinds.items():
+            channel.queue_declare(queue, durable=True)
+            send_seven(channel, "", queue, properties)
+        send_seven(channel, "", "dudosos", PERSISTENT)
+    student = Student(own_kit, page, empty=False)
+    with student.connect("tienda") as connection:
+        for number in range(3):
+            connection.channel().basic_publish("", "nuevos", f"Nuevo {number}")
+    with student.connect("caja") as connection:
+        connection.channel().basic_publish("", "dudosos", "Duda", PERSISTENT)
+    expect(box(page, "nuevos")).to_contain_text("10 listos")
+    expect(box(page, "dudosos")).to_contain_text("15 listos")
+    restart_broker(student)
+    assert [own_kit.depth(queue) for queue in kinds] == [7, 8, 0]
+    for queue, notes in {
+        "nuevos": ["10 antes del reinicio, 7 después", "3 perdidos"],
+        "dudosos": ["15 antes del reinicio, 8 después", re.compile("1 del que no se sabe")],
+        "olvidados": ["7 antes del reinicio, 0 después"],
+    }.items():
+        expect(box(page, queue).locator(".note > *").filter(visible=True)).to_have_text(notes)
+    check_layout(page, "counts-of-a-restart", PROJECTOR)
+    with student.connect("tienda") as connection:
+        connection.channel().basic_publish("", "nuevos", "Corregido", PERSISTENT)
+    expect(box(page, "nuevos")).to_contain_text("8 listos")
+    expect(box(page, "nuevos").get_by_text("3 perdidos", exact=True)).to_be_visible()
+    expect(page.locator("#risk-list li").filter(has_text="Hubo una pérdida")).to_contain_text(
+        "el anterior tienda publica mensajes no persistentes"
+    )
+
+
+@pytest.mark.also_on_rabbitmq("3.10", reason="its classic queues have another store")
+def test_who_predicts_that_level_1_is_lost_behind_an_older_event_is_right(own_kit, page):
+    kit = own_kit.using(queue_type="classic")
+    kit.declare()
+    kit.run_ok("events_publisher_levels.py", "--level=3", "--nombre=Ana", "--email=ana@eco.com")
+    board = Board(kit)
+    board.page.do(do="leave")  # «Tablero libre»
+    page.goto(board.url)
+    expect(box(page, "email_queue")).to_contain_text("1 listo")
+    assert board.page.do(do="publish", level=1, count=1, nombre="Juan")[0] == 200
+    expect(box(page, "email_queue")).to_contain_text("2 listos")
+    page.get_by_role("button", name="Reiniciar broker").click()
+    page.get_by_role("dialog").get_by_role("button", name="Se pierde").click()
+    expect(page.locator("#prediction")).to_contain_text("Así es. Se pierde.", timeout=120_000)
+    expect(box(page, "email_queue").get_by_text("1 perdido", exact=True)).to_be_visible()
+    assert [decode(body).nombre for _, body in kit.messages("email_queue")] == ["Ana"]
+    page.goto("about:blank")
+    assert board.process.interrupt() == 0
 
 
 @pytest.mark.heavy(reason="it restarts the broker once more")

@@ -1,5 +1,6 @@
 // Decide which queues, exchanges and publishers the diagram draws, and in which order.
 
+import {hasFallenInRestart} from "./entries.js";
 import {
   DEAD_LETTERS, isExampleBlocked, isKitConsumerQueue, isKitDeadLetterQueue, KIT_CONSUMERS,
 } from "./kit.js";
@@ -70,8 +71,8 @@ function unusedKitQueues({queues, exchange}, work) {
   if (kitQueues.every(({missing}) => missing)) {
     return work.hasForeignPrograms || queues.some(({kit}) => !kit) ? kitQueues : [];
   }
-  const unused = kitQueues.filter(({name}) => work.hasForeignPrograms && !work.usedQueues.has(name)
-    && !work.at(`queue:${name}`).lost);
+  const unused = kitQueues.filter((queue) => work.hasForeignPrograms && !hasFallenInRestart(queue)
+    && !work.usedQueues.has(queue.name) && !work.at(`queue:${queue.name}`).lost);
   const hasOthers = queues.some((queue) => queue.bound && !unused.includes(queue));
   return hasOthers || !work.lastPublish(exchange) ? unused : unused.filter(({missing}) => missing);
 }

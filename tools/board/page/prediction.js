@@ -22,19 +22,19 @@ export class Prediction {
     if (!found) {
       return true;
     }
-    const fill = (text) => text.replace(/{(\w+)}/g, (_, word) => found.words[word]);
+    const words = {...found.words};
+    words.queue = this._log.latest.scene.labels.get(words.queue) ?? words.queue;
+    const fill = (text) => text.replace(/{(\w+)}/g, (_, word) => words[word]);
     const answers = found.question.answers.map(({text, shows}) => ({text: fill(text), shows}));
     const choice = await showModal("¿Qué pasará?",
-      sentence(fill(found.question.text), found.words.name), answers.map(({text}) => text));
+      sentence(fill(found.question.text), words.name), answers.map(({text}) => text));
     if (choice < 0) {
       return false;
     }
     const {copies: here} = this._log.latest;
     const copies = found.copies && new Set([...found.copies].filter((copy) => here.has(copy)));
     if (copies?.size === 0) {
-      const last = this._log.lifeOf([...found.copies][0], this._log.last).at(-1);
-      this._show("gone", "El mensaje terminó antes de la respuesta, y no queda ninguno que seguir."
-        + " Repite la prueba con otro.", last);
+      this._giveUp(this._log.lifeOf([...found.copies][0], this._log.last).at(-1));
       return true;
     }
     this._open = {...found, copies, answers, said: answers[choice], after: this._log.last};
@@ -55,6 +55,12 @@ export class Prediction {
     if (!open || step.n <= open.after || !this._isAbout(step, isRemark)) {
       return;
     }
+    if (open.question.afterStop && !this._showsEffectOfRestart(step)) {
+      if (step.state === "done") {
+        this._giveUp(step);
+      }
+      return;
+    }
     if (!isRemark) {
       open.last = step;
     }
@@ -63,6 +69,22 @@ export class Prediction {
     } else {
       this._judge(step);
     }
+  }
+
+  // A remark, such as a late confirm, says nothing about the restart. Nor does an earlier delivery.
+  _showsEffectOfRestart({n, copy, state, place, reason}) {
+    if (reason === "survived" || ["lost", "gone"].includes(state)) {
+      return true;
+    }
+    const hasMoved = this._log.lifeOf(copy, n - 1).at(-1)?.place !== place;
+    const entries = this._log.between(this._open.after, n);
+    return hasMoved && entries.some(({scene}) => scene?.broker === "down");
+  }
+
+  _giveUp(step) {
+    this._show("gone", "El mensaje terminó antes de la respuesta, y no queda ninguno que seguir."
+      + " Repite la prueba con otro.", step);
+    this._open = null;
   }
 
   // A copy that a consumer makes of what failed takes the place of the first one.

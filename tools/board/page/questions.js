@@ -2,8 +2,8 @@
 // first step of the messages in question that an answer `shows`.
 //
 // before: the order that it precedes. about: which messages are in question (SUBJECTS in
-// prediction.js). later_s: the answer is where the message is then, not its first step. What stands
-// in braces is filled in.
+// prediction.js). later_s: the answer is where the message is then, not its first step. afterStop:
+// only what happens once the broker has stopped counts. What stands in braces is filled in.
 
 const LOST = {text: "Se pierde.", shows: [{state: "lost"}, {state: "gone"}]};
 const BACK = {text: "Vuelve a {queue}, y se entrega otra vez.",
@@ -31,12 +31,13 @@ export const QUESTIONS = [
     ],
   },
   {
-    before: {do: "broker", act: "restart"}, about: "standing",
+    before: {do: "broker", act: "restart"}, about: "standing", afterStop: true,
     text: "El broker va a parar y a arrancar. ¿Qué pasará con {message}, que espera en {queue}?",
     answers: [
       LOST,
       {text: "Sigue ahí: el broker lo guardó en disco.", shows: [
-        {state: "queued"}, {state: "held"}, {state: "waiting"}, {state: "dead"}]},
+        {reason: "survived"}, {state: "queued", again: false}, {state: "held"}, {state: "waiting"},
+        {state: "dead"}]},
       {text: "Vuelve a quien lo publicó.", shows: [{state: "published"}]},
     ],
   },
