@@ -34,7 +34,8 @@ class UnconfirmedEvents(TypedDict):
 
 class ScriptActivityStatus(TypedDict):
     lines: dict[str, dict[str, str]]  # queue -> the short id of an event -> its line
-    points: int | None  # given since reset(); None unless the board's loyalty has had an event
+    # Given since reset(), also by a loyalty in a terminal; None unless the board's has had an event
+    points: int | None
     # The queues whose scripts have reported work since reset(), and have skipped no event. The page
     # calls only their acks «procesado».
     working: list[str]
@@ -54,8 +55,6 @@ class ScriptActivityTracker:
             self._lines: dict[str, dict[str, str]] = {}
             self._outcomes: dict[str, set[str]] = {}  # by queue
             self._points_before = self._read_total_loyalty_points()
-            self._points: int | None = None
-            self._has_new_points = False
 
     def handle_output_line(self, script: str, line: str) -> None:
         with suppress(ValueError, LookupError, TypeError):  # it is not a line of --json
@@ -77,7 +76,6 @@ class ScriptActivityTracker:
             lines[console.short(event_id)] = console.clean(detail)[:MAX_LINE_LENGTH]
             if len(lines) > MAX_LINES:
                 del lines[next(iter(lines))]
-            self._has_new_points |= queue == CONSUMERS.get("loyalty")
 
     def record_published_event(self, event_id: str) -> None:
         if len(self.published) < MAX_PUBLISHED:
@@ -85,17 +83,18 @@ class ScriptActivityTracker:
 
     def status(self) -> ScriptActivityStatus:
         with self._lock:
-            if self._has_new_points and self._points_before is not None:
+            points = None
+            if CONSUMERS.get("loyalty") in self._outcomes and self._points_before is not None:
                 total = self._read_total_loyalty_points()
-                self._has_new_points = total is None
-                self._points = None if total is None else total - self._points_before
+                if total is not None and total >= self._points_before:  # or the file is a new one
+                    points = total - self._points_before
             lines = {queue: dict(lines) for queue, lines in self._lines.items()}
             working = [
                 queue
                 for queue, outcomes in self._outcomes.items()
                 if "done" in outcomes and "skipped" not in outcomes
             ]
-            return {"lines": lines, "points": self._points, "working": working}
+            return {"lines": lines, "points": points, "working": working}
 
     def read_unconfirmed_events(self) -> UnconfirmedEvents:
         """Return the events that level 3 keeps in its outbox, or none if it cannot be read."""

@@ -1,0 +1,100 @@
+"""What the free board says beside a student's programs is what the broker or --report says."""
+
+import pytest
+
+from tests.support.browser import EMAIL, PROJECTOR, box, check_layout, expect, has_totals
+from tests.support.own_programs import Student
+from tests.support.waiting import wait_until
+
+pytestmark = [
+    pytest.mark.also_on_rabbitmq("3.10", reason="its listings and its counts come at other times"),
+    pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated"),
+]
+
+LOYALTY = "Consumidores de loyalty_queue"
+
+
+@pytest.fixture
+def student(kit, page):
+    return Student(kit, page, empty=False)
+
+
+def start(student, consumer):
+    student.board.page.agree(do="start", consumer=consumer)
+
+
+def publish(student, count):
+    student.board.page.agree(do="publish", level=3, count=count, nombre="Ana")
+
+
+def listen(connection, queue):
+    channel = connection.channel()
+    channel.queue_declare(queue, durable=True)
+    channel.queue_bind(queue, "user_events")
+    channel.basic_consume(queue, lambda *_: None)
+
+
+@pytest.mark.parametrize("name", ["", "cupones"])
+def test_what_a_consumer_holds_of_its_exclusive_queue_is_lost_with_its_connection(student, name):
+    page = student.page
+    channel = student.connect("tienda").channel()
+    queue = channel.queue_declare(name, exclusive=True).method.queue
+    channel.queue_bind(queue, "user_events")
+    channel.basic_consume(queue, lambda *_: None)
+    expect(box(page, queue)).to_be_visible()
+    publish(student, 10)
+    expect(box(page, f"Consumidores de {queue}")).to_contain_text("10 sin ack")
+    page.get_by_role("button", name="Más controles").click()
+    page.get_by_role("button", name="Cortar tienda").click()
+    expect(page.get_by_role("dialog")).to_contain_text("10 mensajes sin ack")
+    assert "amq.gen" not in page.get_by_role("dialog").inner_text()
+    page.get_by_role("dialog").get_by_role("button", name="Se pierde").click()
+    expect(page.locator("#line")).to_contain_text("se pierde lo que tenía sin ack")
+    expect(page.locator("#prediction")).to_contain_text("Así es")
+    expect(box(page, queue).get_by_text("10 perdidos", exact=True)).to_be_visible()
+    listed = student.kit.node.management.live_queues(student.kit.vhost)
+    assert queue not in [each["name"] for each in listed]
+
+
+def test_the_points_include_those_of_a_loyalty_in_a_terminal(student):
+    page, kit = student.page, student.kit
+    start(student, "loyalty")
+    publish(student, 3)
+    has_totals(box(page, LOYALTY), "3 procesados")
+    expect(box(page, LOYALTY).locator(".points")).to_have_text("300 puntos")
+    page.get_by_role("button", name="Parar loyalty").click()
+    wait_until(lambda: not kit.consumers("loyalty_queue"), "loyalty to stop")
+    publish(student, 20)
+    kit.run_ok("loyalty_consumer_simple.py", "--limit", "20", RABBITMQ_URL=student.url)
+    assert kit.report("loyalty_consumer_simple.py")["points"] == 2300
+    expect(box(page, LOYALTY).get_by_text("2300 puntos")).to_be_visible()
+
+
+def test_two_consumers_of_one_queue_show_both_totals_beside_a_students_queues(student):
+    page = student.page
+    with student.connect("tienda") as connection:
+        for queue in "cupones", "facturas", "envíos":
+            listen(connection, queue)
+            expect(box(page, queue)).to_be_visible()
+        for consumer in "email", "email", "loyalty", "analytics":
+            start(student, consumer)
+        publish(student, 20)
+        has_totals(box(page, EMAIL), "10 procesados", "10 procesados")
+        assert student.kit.report("email_consumer_simple.py")["emails"] == 20
+        expect(page.locator("#diagram")).to_have_attribute("data-density", "densest")
+        expect(box(page, EMAIL).locator(".outcomes")).to_contain_text(["10", "10"])
+        check_layout(page, "two-totals", PROJECTOR)
+
+
+def test_the_backlog_of_a_killed_consumer_stays_in_view_when_a_students_program_starts(student):
+    page = student.page
+    start(student, "analytics")
+    page.get_by_role("button", name="Matar analytics").click()
+    expect(box(page, "Consumidores de analytics_queue")).to_contain_text("no está en marcha")
+    publish(student, 5)
+    expect(box(page, "analytics_queue")).to_contain_text("5 listos")
+    with student.connect("tienda") as connection:
+        listen(connection, "cupones")
+        expect(page.get_by_role("button", name="2 colas del kit sin uso")).to_be_visible()
+        expect(box(page, "analytics_queue").get_by_text("5 listos")).to_be_visible()
+    assert student.kit.depth("analytics_queue") == 5
