@@ -76,7 +76,9 @@ def test_the_example_of_the_page_is_read_as_editors_save_it(tmp_path, encoding):
         ('[a]\nhaz = publicar nombre="Ana', "nombre="),
         ("[lección]", "UTF-8"),
         ("[a]\ncon = " + "email, " * 51, "línea 2.*50 consumidores"),
-        ("[a]\nhaz = publicar\n nota = y", "línea 3.*«nota»"),
+        ("[a]\nhaz = publicar\n apuntes = y", "línea 3.*«apuntes»"),
+        ("[lecion]\ntitulo = x\n[a]", "línea 1.*«lecion».*debe llamarse así"),
+        ("# Nota\n[Portada]\npregunta = x\nrespuesta = y\n[a]", "línea 2.*«Portada»"),
         ("[a]\nidea = x\nIdea = y", "línea 3.*repetida"),
         ("[a]\ntitulo = x", "línea 2.*va en .lección"),
         ("[a]\nopciones =\n  uno\n  dos", "línea 2.*la correcta"),
@@ -188,6 +190,26 @@ def test_an_indented_line_is_text(tmp_path, line, layout):
 def test_the_steps_that_an_earlier_version_found_are_found(tmp_path, text, titles):
     lesson = lesson_of(tmp_path, text)
     assert ([step.title for step in lesson.steps], lesson.warnings) == (titles, [])
+
+
+@pytest.mark.parametrize(
+    "above", ["haz = publicar", "pregunta = ¿Y?", "con = email\nhaz = publicar"]
+)
+@pytest.mark.parametrize("key", [" nota", "  Ntoas", "   notass"])
+def test_a_misspelt_key_behind_a_stray_space_is_named_and_read_as_that_key(tmp_path, above, key):
+    lesson = lesson_of(tmp_path, f"[a]\n{above}\n{key} = Secreto.\n    Y más.")
+    [step], [warning] = lesson.steps, lesson.warnings
+    assert step.notes == "Secreto.\nY más." and "Secreto" not in step.question
+    line = 3 + above.count("\n")
+    assert warning.startswith(f"línea {line}, «{key.strip()}» se lee como la clave «notas»")
+
+
+@pytest.mark.parametrize("line", ["    nota = 7", "\tnota = 7", " cola = canal.queue_declare()"])
+def test_a_text_that_resembles_a_key_stays_whole_and_is_named(tmp_path, line):
+    lesson = lesson_of(tmp_path, f"[a]\nidea = Mira:\n{line}\n haz = publicar")
+    [step], [warning] = lesson.steps, lesson.warnings
+    assert (step.conclusion, len(step.tasks)) == (f"Mira:\n{line.strip()}", 1)
+    assert warning.startswith("línea 3, ") and "se lee como texto" in warning
 
 
 def test_the_tasks_and_consumers_that_an_earlier_version_read_are_read(tmp_path):

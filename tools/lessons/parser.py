@@ -28,6 +28,7 @@ from tools.lessons.spelling import (
     describe_ignored,
     find_known_word,
     normalize,
+    quote,
     unrecognized_text_error,
 )
 
@@ -193,19 +194,17 @@ def _parse_lesson(file: Path, text: str) -> Lesson:
     that rule may have whole steps indented, or a text with a line such as `con = connect()`."""
     text = unicodedata.normalize("NFC", text)
 
-    def parse(*, indented_keys: bool, indented_titles: bool) -> Lesson:
-        by_title = sections.parse(
-            text, KEYS_BY_SPELLING, indented_keys=indented_keys, indented_titles=indented_titles
-        )
-        return _parse_sections(file, by_title)
+    def parse(**rules: bool) -> Lesson:
+        return _parse_sections(file, sections.parse(text, KEYS_BY_SPELLING, **rules))
 
     try:
-        return parse(indented_keys=True, indented_titles=False)
+        return parse(misspelt_keys=True)
     except LocatedSyntaxError as mistake:
+        for indented_titles in False, True:
+            with suppress(LocatedSyntaxError):
+                return parse(indented_titles=indented_titles)
         with suppress(LocatedSyntaxError):
-            return parse(indented_keys=True, indented_titles=True)
-        with suppress(LocatedSyntaxError):
-            lesson = parse(indented_keys=False, indented_titles=False)
+            lesson = parse(indented_keys=False)
             lesson.warnings.insert(
                 0, f"{mistake}; por eso todas las líneas con sangría se leen como texto"
             )
@@ -247,14 +246,27 @@ def _parse_sections(file: Path, by_title: dict[str, Section]) -> Lesson:
 def _find_header_title(by_title: dict[str, Section]) -> str:
     """Return the title of the header as the file spells it, or "" if there is no header.
 
-    A section such as [Lección] is a step if it only makes sense as one."""
+    A section such as [Lección] is a step if it only makes sense as one. Raises LocatedSyntaxError
+    if a section with another title only makes sense as the header."""
     if HEADER_SECTION in by_title:
         return HEADER_SECTION
     title = find_known_word(HEADER_SECTION, by_title)
+    if not title:
+        _reject_misnamed_header(by_title)
     keys = by_title.get(title, {}).keys()
     is_alone = by_title.keys() <= {title, DEFAULT_SECTION}
     is_step = keys <= STEP_KEYS and (is_alone or not keys <= HEADER_KEYS)
     return "" if is_step else title
+
+
+def _reject_misnamed_header(by_title: dict[str, Section]) -> None:
+    for title, section in by_title.items():
+        is_header = len(by_title) > 1 and section.keys() <= HEADER_KEYS
+        if is_header and title != DEFAULT_SECTION and not section.keys() <= STEP_KEYS:
+            with add_line_number_to_errors(section.title_lines[0]):
+                raise LessonSyntaxError(
+                    f"{quote(title)} tiene las claves de [{HEADER_SECTION}], y debe llamarse así"
+                )
 
 
 def _warn_of_keys_without_effect(

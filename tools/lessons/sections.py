@@ -1,7 +1,8 @@
 """Split the text of a lesson file into sections and keys, and remember the number of each line.
 
 The syntax is that of configparser, in which an indented line continues the value above it. The
-caller may ask for indented keys or titles to be recognised too.
+caller may ask for indented keys or titles to be recognised too. So that a stray space does not put
+a teacher's notes on the wall, it may ask for that even if the key is misspelt.
 """
 
 import re
@@ -13,6 +14,7 @@ from functools import cached_property
 from tools.lessons.spelling import (
     LessonSyntaxError,
     describe_ignored,
+    find_misspelt_word,
     normalize,
     quote,
     unrecognized_text_error,
@@ -22,6 +24,7 @@ SECTION = re.compile(r"\[(.+)\]")
 COMMENT_SIGNS = ("#", ";")
 # In files that are older than these keys, an indented line that begins with one of them is text.
 NEVER_INDENTED = {"suscriptores"}
+MAX_STRAY_SPACES = 3  # The lessons indent a text by four.
 DEFAULT_SECTION = "DEFAULT"  # as in configparser, it may be repeated, and steps inherit its keys
 
 
@@ -73,7 +76,12 @@ def add_line_number_to_errors(line: SourceLine) -> Iterator[str]:
 
 
 def parse(
-    text: str, keys: Mapping[str, str], *, indented_keys: bool, indented_titles: bool
+    text: str,
+    keys: Mapping[str, str],
+    *,
+    indented_keys: bool = True,
+    indented_titles: bool = False,
+    misspelt_keys: bool = False,
 ) -> dict[str, Section]:
     """Return the sections by title. Raises LocatedSyntaxError.
 
@@ -89,11 +97,21 @@ def parse(
             continue
         name, equals, rest = line.text.partition("=")
         key = keys.get(normalize(name)) if equals else None
+        is_indented = value is not None and indent > key_indent
+        if (
+            equals
+            and is_indented
+            and not key
+            and (meant := find_misspelt_word(name, keys.values()))
+        ):
+            is_stray = raw.startswith(" ") and indent - key_indent <= MAX_STRAY_SPACES
+            key = meant if misspelt_keys and is_stray and meant not in NEVER_INDENTED else None
+            line.add_warning(_describe_misspelt_key(name.strip(), meant, is_read=bool(key)))
         is_title = not equals and SECTION.fullmatch(line.text)
         is_key = indented_keys and key and key not in NEVER_INDENTED
         ends_value = is_key or (indented_titles and is_title)
         with add_line_number_to_errors(line):
-            if value and (not line.text or indent > key_indent) and not ends_value:
+            if value and (not line.text or is_indented) and not ends_value:
                 value.lines.append(line)
             elif match := SECTION.match(line.text):
                 if match[1] in sections and match[1] != DEFAULT_SECTION:
@@ -114,7 +132,7 @@ def parse(
                 if value:
                     _warn_of_indented_title(value)
                 key_indent = min(indent, key_indent) if value else indent
-                value = MultilineValue([SourceLine(number, rest.strip())])
+                value = MultilineValue([SourceLine(number, rest.strip(), line.warnings)])
                 section[key] = value
     return sections
 
@@ -126,6 +144,12 @@ def collect_warnings(sections: Mapping[str, Section]) -> list[str]:
     lines += [line for section in sections.values() for line in section.title_lines]
     lines.sort(key=lambda line: line.number)
     return list(dict.fromkeys(warning for line in lines for warning in line.warnings))
+
+
+def _describe_misspelt_key(name: str, key: str, is_read: bool) -> str:
+    if is_read:
+        return f"{quote(name)} se lee como la clave «{key}»; si es texto, dale cuatro espacios"
+    return f"{quote(name)} se lee como texto; si es una clave, escribe «{key}»"
 
 
 def _warn_of_indented_title(value: MultilineValue) -> None:

@@ -2,6 +2,7 @@
 
 import unicodedata
 from collections.abc import Callable, Iterable
+from difflib import SequenceMatcher
 
 MAX_QUOTED_LENGTH = 60  # characters of the file that an error repeats
 
@@ -23,6 +24,17 @@ def find_known_word(word: str, known: Iterable[str]) -> str:
     """Return the known word that this one spells, or "" if there is none."""
     folded = normalize(word)
     return next((candidate for candidate in known if normalize(candidate) == folded), "")
+
+
+def find_misspelt_word(word: str, known: Iterable[str]) -> str:
+    """Return a known word from which this one differs by one letter, or "" if there is none."""
+    folded = normalize(word)
+    for candidate in known:
+        if abs(len(candidate) - len(folded)) <= 1:
+            blocks = SequenceMatcher(None, folded, normalize(candidate)).get_matching_blocks()
+            if max(len(candidate), len(folded)) - sum(block.size for block in blocks) == 1:
+                return candidate
+    return ""
 
 
 def quote(text: str) -> str:
