@@ -1,10 +1,12 @@
 """A teacher's lesson in Chromium: it does what its file says, and goes on where it was left."""
 
 import json
+import re
 import time
 
 import pytest
 
+from terminal.urls import BrokerUrl
 from tests.support.board_process import Board
 from tests.support.browser import SCREENS, check_layout, expect, on_board
 from tests.support.lesson_reader import Reader
@@ -66,6 +68,53 @@ def test_a_lesson_goes_on_at_the_skipped_step_and_where_it_was_left_the_second_t
     reader.page.get_by_text("elegir un experimento").click()
     reader.press("Mía ✓ paso 2 de 3")
     reader.is_at(1)
+
+
+def test_the_blue_button_of_a_new_board_goes_on_at_the_step_that_was_left(start):
+    reader = start(QUESTIONS)
+    reader.open("mía.ini", 1)
+    reader.page.goto("about:blank")
+    assert reader.board.process.interrupt() == 0
+    reader = start(QUESTIONS)
+    reader.press("Seguir en el paso 2 de 3")
+    reader.is_at(1)
+
+
+def test_on_somebody_elses_broker_the_panel_gives_the_line_that_a_command_needs(start):
+    command = "python events_publisher_levels.py --level 3 --nombre Ana --email ana@eco.com"
+    reader = start(f"[a]\nhaz = $ {command} -> 1 evento\n")
+    reader.press("Empezar la lección")
+    port = re.search(r"RABBITMQ_URL=\S+:(\d+)/", reader.panel()["instruction"])[1]
+    reader.look_on_all_screens("relay-line")
+    reader.kit = reader.kit.using(
+        url=BrokerUrl(reader.kit.url).with_address("127.0.0.1", int(port))
+    )
+    reader.do_task()
+    assert reader.panel()["done"] and reader.kit.depth("email_queue") == 1
+
+
+def test_on_somebody_elses_broker_the_panel_says_that_it_cannot_restart_it(start):
+    reader = start(f"[a]\nhaz = reiniciar -> broker reiniciado\n{QUESTIONS}")
+    page = reader.page
+    reader.press("Empezar la lección")
+    reader.panel()
+    page.locator("#go").click()
+    expect(page.locator("#lesson-detour")).to_contain_text("no puede pararlo ni arrancarlo")
+    assert "Esperando" not in reader.text() and not reader.panel()["button"]
+    assert reader.kit.depth("email_queue") == 0  # It still answers.
+    reader.press("Siguiente")
+    reader.is_at(1)
+
+
+def test_a_misspelt_note_behind_a_space_is_named_and_stays_off_the_wall(start):
+    reader = start("[a]\npregunta = ¿Cuántos?\n nota = Son tres.\n has = publicar -> 1 evento\n")
+    page = reader.page
+    page.get_by_text("elegir un experimento").click()
+    expect(page.locator("#lessons .warning")).to_contain_text(["línea 5, «nota»", "línea 6, «has»"])
+    reader.press("Mía")
+    assert reader.panel()["question"] == "¿Cuántos?" and "Son tres" not in reader.text()
+    reader.do_task()
+    assert reader.kit.depth("email_queue") == 1
 
 
 def test_a_stuck_consumer_whose_connection_was_cut_is_there_at_once_in_the_next_step(start):

@@ -102,6 +102,7 @@ class LessonController:
         self._is_consuming = is_consuming
         self._work = work
         self._since = 0
+        self.relay_url = ""  # see StepPlayer
         self.inventory = MessageInventory(work.published, lambda: self._latest_snapshot)
         self._deletion = QueueDeleter(self.inventory, scripts)
         self._settings: ScriptSettings | None = None  # with which the queues were last replaced
@@ -230,7 +231,7 @@ class LessonController:
                 if not keeps_counts:
                     self._reset_page_counters()
             with self._player_lock:
-                self._player = StepPlayer(lesson, number, self._latest_snapshot)
+                self._player = StepPlayer(lesson, number, self._latest_snapshot, self.relay_url)
                 self._save_progress(self._player)
         return lesson.title
 

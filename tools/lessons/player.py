@@ -32,6 +32,13 @@ STOP_HINT: tuple[str, Action] = (
     "El broker está en marcha, y esta tarea lo necesita parado.",
     {"do": "broker", "act": "kill"},
 )
+EXTERNAL_BROKER_HINT = (
+    "El tablero no arrancó este broker, y no puede pararlo ni arrancarlo. Hazlo tú si es tuyo, o"
+    " salta el paso con «Siguiente»."
+)
+EXTERNAL_BROKER_INSTRUCTION = (
+    "El tablero solo verá el programa si pones en .env la línea RABBITMQ_URL={} con tu contraseña."
+)
 # This long after the user has acted, the page says what the task is waiting for, and offers its
 # button again. Any sooner, that would give away the answer to the step's question.
 TASK_TIMEOUT_S = 20
@@ -85,9 +92,15 @@ class StepStatus(TaskStatus):
 
 
 class StepPlayer:
-    """Tracks the user's progress through the tasks of step `number` of a lesson."""
+    """Tracks the user's progress through the tasks of step `number` of a lesson.
 
-    def __init__(self, lesson: Lesson, number: int, snapshot: Snapshot) -> None:
+    `relay_url` is set if the kit did not start the broker. The board then cannot stop it, and sees
+    only the programs that connect to that URL."""
+
+    def __init__(
+        self, lesson: Lesson, number: int, snapshot: Snapshot, relay_url: str = ""
+    ) -> None:
+        self._relay_url = relay_url
         self.lesson = lesson
         self.number = number
         self.step = lesson.steps[number]
@@ -100,6 +113,7 @@ class StepPlayer:
         self._pressed_at: float | None = None  # when the task's button was last pressed
         self._acted_at: float | None = None  # the same for any button, or for a terminal
         self._is_restarting = False  # the task asks for a restart, and its button was pressed
+        self._is_broker_button_refused = False
         self._has_rate = any(task.action["do"] == "rate" for task in self.step.tasks)
         self.has_outbox = any(task.action["do"] == "register" for task in self.step.tasks)
         self._last_rate_action: Action | None = None  # of the completed tasks
@@ -185,6 +199,9 @@ class StepPlayer:
         A matching request gains the task's other options, such as a consumer's prefetch."""
         if not self.current_task:
             return request
+        if request["do"] == "broker" and self._relay_url:
+            self._is_broker_button_refused = True
+            return request
         self._acted_at = time.monotonic()
         if request["do"] == "broker":
             self._is_restarting = (
@@ -257,6 +274,12 @@ class StepPlayer:
             status["was_pressed"] = self._pressed_at is not None
             status["under_way"], status["awaited"] = self._pending_action_status()
             status["go_on"] = "Ya está" if is_command_repeated or not task.until else ""
+            if self._relay_url and action.get("command", "").startswith("python"):
+                needed = EXTERNAL_BROKER_INSTRUCTION.format(self._relay_url)
+                status["instruction"] = f"{needed} {status['instruction']}"
+            if self._is_broker_button_refused and action["do"] == "broker":
+                status["detour"] = EXTERNAL_BROKER_HINT
+                status["button"] = status["instruction"] = ""
         return status
 
     def _pending_action_status(self) -> tuple[bool, str]:

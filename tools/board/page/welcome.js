@@ -28,9 +28,9 @@ export async function welcome(run, open, {withList = false, ended = ""} = {}) {
   const index = playable.findIndex(({name}) => name === ended);
   const next = playable[index]?.command ? null : playable[index + 1];
   showEnding(playable[index]);
-  setText(byId("begin"), index < 0 ? "Empezar la lección" : `Seguir con «${next?.title}»`);
+  setText(byId("begin"), index < 0 ? describeStart(next) : `Seguir con «${next?.title}»`);
   byId("begin").hidden = !next;
-  byId("begin").onclick = enter(next?.name, index < 0 ? 0 : next?.step);
+  byId("begin").onclick = enter(next?.name, next?.step);
   byId("free").onclick = choose({do: "leave"}, "Tablero libre");
   byId("close-welcome").hidden = !withList;
   byId("close-welcome").onclick = () => dialog.close();
@@ -48,6 +48,11 @@ export async function welcome(run, open, {withList = false, ended = ""} = {}) {
   }));
   dialog.querySelector("details").open = withList;
   dialog.showModal();
+}
+
+function describeStart(lesson) {
+  return lesson?.step ? `Seguir en el paso ${lesson.step + 1} de ${lesson.done.length}`
+    : "Empezar la lección";
 }
 
 function describeProgress({done, step}) {
