@@ -8,9 +8,9 @@ from typing import Any
 
 from terminal import console
 from ecomarket import CONSUMERS, routing_key
-from ecomarket.consuming.scripts import CONSUMER_SCRIPTS
-from ecomarket.consuming.topics import topic_matches
 from ecomarket.events import USER_CREATED, Event
+from ecomarket.scripts import CONSUMER_SCRIPTS
+from ecomarket.topics import topic_matches
 
 # How each type of exchange compares the key of a binding with a routing key
 _KEY_MATCHERS = {"direct": operator.eq, "topic": topic_matches}

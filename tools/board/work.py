@@ -13,8 +13,8 @@ from typing import TypedDict
 
 from terminal import console
 from ecomarket import CONSUMERS
-from ecomarket.consuming.scripts import CONSUMER_SCRIPTS
 from ecomarket.events import stored
+from ecomarket.scripts import CONSUMER_SCRIPTS
 from ecomarket.state.sqlite_uri import sqlite_uri
 from tools.board.validation import MAX_EVENTS
 from tools.trace.messages import MAX_NAME, clean_for_display

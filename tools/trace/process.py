@@ -3,7 +3,7 @@
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass, field
 
-from ecomarket.consuming.scripts import CONSUMER_SCRIPTS
+from ecomarket.scripts import CONSUMER_SCRIPTS
 from tools.trace.messages import MAX_NAME, clean_for_display
 from tools.trace.risks import ReliabilityRule
 

@@ -8,7 +8,7 @@ from functools import lru_cache
 from itertools import compress
 from typing import Any
 
-from ecomarket.consuming.topics import topic_matches
+from ecomarket.topics import topic_matches
 from tools.trace.matching import headers_match
 
 # Used as the alternate exchange when a policy may name one, but the user may not read policies.
