@@ -20,13 +20,11 @@ from common import ConfirmedChannel
 from ecomarket import CONSUMERS, EXCHANGE, routing_key
 from ecomarket.events import encode, properties
 from ecomarket.forecast import Forecast
-from ecomarket.simulation import HEADER, NAMES, SELECTORS, effect_of
+from ecomarket.simulation import HEADER, MODES, NAMES, SELECTORS, effect_of
 from events_publisher_levels import answered, event_for, flags
 from terminal.ownership import DeclareAllOrNone
 from terminal.tally import Tally
 
-MODES = ("transient", "flaky", "permanent", "malformed", "crash", "slow",
-         "duplicate", "unroutable")
 MALFORMED = b'{"nombre": "Juan", esto no es JSON'
 
 

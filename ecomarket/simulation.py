@@ -15,6 +15,7 @@ from common.errors import PermanentError
 from common.history import attempt_of, replays_of
 
 HEADER = "x-simulate"
+MODES = "transient", "flaky", "permanent", "malformed", "crash", "slow", "duplicate", "unroutable"
 NAMES = "Ana", "Eva", "Leo", "Luz", "Noa", "Pol", "Sol", "Teo"
 MAX_NUMBER = 3_600_000
 CRASH_CODE = 70

@@ -12,20 +12,11 @@ from functools import cache
 import pytest
 
 from terminal import cli
+from ecomarket.scripts import SCRIPTS
 from tests.support.paths import ROOT
 from tools.commands.arguments import COMMANDS, build_parser
 
 PACKAGES = "ecomarket", "terminal", "admin", "tools"
-SCRIPTS = [
-    "analytics_consumer.py",
-    "dead_letter_consumer.py",
-    "email_consumer_simple.py",
-    "events_publisher_levels.py",
-    "loyalty_consumer_simple.py",
-    "setup_queues.py",
-    "simulate_fail_publisher.py",
-    "users_service.py",
-]
 PROGRAMS = {script: script for script in SCRIPTS} | {
     f"kit.py {command.name}": f"tools/commands/{command.name}.py"
     for group in COMMANDS.values()

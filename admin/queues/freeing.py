@@ -17,13 +17,14 @@ from admin.queues.queue_statistics import Management
 from admin.queues.status import Found
 from common.connection import connect
 from common.plumbing.channels import Connection
+from ecomarket.scripts import VIEW_SCRIPTS
 from terminal.config import KitError, ScriptSettings
 from terminal.management import ManagementClient, NoApiAnswers, ask_any_api
 from terminal.ownership import Probe
 
 LESSON_DELAYS_S = (1, 2, 4)
 # The connection names of the kit's programs that only look, and so take no name.
-VIEWS = {"setup_queues.py", "dead_letter_consumer.py", "kit.py", "kit.py board", "El tablero"}
+VIEWS = {*VIEW_SCRIPTS, "kit.py", "kit.py board", "El tablero"}
 LISTING_LAG_S = 3  # The management API may list a closed connection for this long.
 POLL_S = 0.2
 NO_API = (

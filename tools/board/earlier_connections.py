@@ -11,11 +11,11 @@ from urllib.error import HTTPError
 
 from terminal import console
 from common.exchange import DEAD_LETTER_QUEUE
+from ecomarket.scripts import VIEW_SCRIPTS
 from terminal.management import ManagementClient, segment
 from tools.brokers.base import Broker
 
 CLOSE_REASON = "el tablero se pone delante del broker"  # sent as an HTTP header, so ASCII only
-VIEWS = {"setup_queues.py", "dead_letter_consumer.py"}  # the board misses nothing without them
 EPHEMERAL_PREFIX = "amq.gen-"  # of a queue that is deleted with its connection
 
 
@@ -36,7 +36,7 @@ def redirect_to_relay(broker: Broker) -> str:
             path = f"connections/{segment(connection['name'])}"
             with suppress(HTTPError):  # it has just closed
                 client.request("DELETE", path, headers={"X-Reason": CLOSE_REASON})
-        elif _program_name(connection) not in VIEWS:
+        elif _program_name(connection) not in VIEW_SCRIPTS:  # it misses nothing of those
             others.add(_program_name(connection))
     return _format_restart_notice(sorted(others))
 

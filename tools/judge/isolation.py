@@ -13,12 +13,12 @@ from functools import cache
 from pathlib import Path
 
 from terminal import config
+from ecomarket.scripts import SCRIPTS
 from terminal.namesakes import PACKAGES
 from tools.judge import _connection_guard, _import_fallback, submission
 from tools.judge._no_proxy import LOCAL_HOSTS, VARIABLES
 from tools.judge.guard import Guard
 from tools.judge.hand_in import Launch
-from tools.lessons.excerpts import SCRIPTS
 
 # What Python, Node and Java need in order to start. The last two lines are for Windows.
 INHERITED = (
@@ -28,7 +28,6 @@ INHERITED = (
     *("PROGRAMFILES", "PROGRAMDATA", "PROCESSOR_ARCHITECTURE", "NUMBER_OF_PROCESSORS"),
 )
 PRIVATE_FOLDERS = "HOME", "USERPROFILE", "APPDATA", "LOCALAPPDATA", "TMPDIR", "TEMP", "TMP"
-KIT_SCRIPTS = *SCRIPTS, "users_service.py"
 NODE_TIMEOUT_S = 30
 # These lines end the copy of a topology, because the judge's events have no routing key.
 USE_FANOUT = """
@@ -116,7 +115,7 @@ class IsolatedCopy:
         """Copy the kit's modules, because the originals would read the teacher's .env."""
         (kit := self._work / "kit").mkdir()
         folders = [*map(self._copy_of, self._launch.folders)]
-        for name in *PACKAGES, *KIT_SCRIPTS:
+        for name in *PACKAGES, *SCRIPTS:
             original = config.ROOT / name
             own = [folder / name for folder in folders]
             if original.is_dir():

@@ -12,11 +12,11 @@ from functools import cache
 from pathlib import Path
 from typing import NamedTuple
 
+from ecomarket.scripts import SCRIPTS
 from terminal.config import ROOT
 from terminal.namesakes import PACKAGES
 from tools.judge import hand_in, submission
 from tools.judge._modules import find_imports
-from tools.judge.isolation import KIT_SCRIPTS
 
 CHALLENGE_IN_NAME = re.compile(r"(?<![^\W\d_])reto[ _-]*0?([1-7])(?![0-9])", re.IGNORECASE)
 WORKSHOP_TEMPLATE = "docs/coupon_consumer.py"
@@ -170,7 +170,7 @@ class _JobFinder:
             return [job]
         if _hash_source(file) in STARTER_DIGESTS:
             job = _skip(job, UNCHANGED_REASON)
-        is_script_of_kit = file.name in KIT_SCRIPTS and os.path.isfile(file.with_name("kit.py"))
+        is_script_of_kit = file.name in SCRIPTS and os.path.isfile(file.with_name("kit.py"))
         if (self._challenges or number) and not is_script_of_kit:
             return [job._replace(number=each) for each in self._challenges or [number]]
         if job.skip_reason == UNCHANGED_REASON or any(source.names_effects for source in sources):
@@ -266,7 +266,7 @@ def _is_kits_own(file: Path, top: Path) -> bool:
     for folder in hand_in.list_folders(file, top):
         relative = file.relative_to(folder)
         if os.path.isfile(folder / "kit.py") and os.path.isfile(ROOT / relative):
-            if relative.as_posix() in (*KIT_SCRIPTS, WORKSHOP_TEMPLATE):
+            if relative.as_posix() in (*SCRIPTS, WORKSHOP_TEMPLATE):
                 return _hash_source(file) == _hash_source(ROOT / relative)
             return relative.parts[0] in ("kit.py", "docs", "lecciones") or not _is_code(file)
     return False

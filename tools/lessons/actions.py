@@ -11,7 +11,7 @@ from typing import Any, TypedDict, cast
 
 from ecomarket import CONSUMERS
 from ecomarket.formats.fields import NAME
-from simulate_fail_publisher import MODES
+from ecomarket.simulation import MODES
 from tools.lessons.spelling import (
     LessonSyntaxError,
     WarningCallback,

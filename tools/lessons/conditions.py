@@ -18,7 +18,7 @@ from dataclasses import dataclass, field
 
 from common.exchange import DEAD_LETTER_QUEUE
 from ecomarket import CONSUMERS
-from tools.lessons.excerpts import SCRIPTS
+from ecomarket.scripts import SCRIPTS
 from tools.lessons.spelling import (
     LessonSyntaxError,
     WarningCallback,

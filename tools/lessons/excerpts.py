@@ -16,21 +16,12 @@ from pathlib import Path
 from typing import TypedDict
 
 from ecomarket import CONSUMERS
+from ecomarket.scripts import SCRIPTS
 from terminal.config import ROOT
 from tools.lessons.moved_files import MOVED
 from tools.lessons.spelling import LessonSyntaxError, quote, unrecognized_text_error
 
-SCRIPTS = (
-    "analytics_consumer.py",
-    "dead_letter_consumer.py",
-    "email_consumer_simple.py",
-    "events_publisher_levels.py",
-    "loyalty_consumer_simple.py",
-    "setup_queues.py",
-    "simulate_fail_publisher.py",
-)
 OTHER_SOURCES = (
-    "users_service.py",
     "common/**/*.py",
     "ecomarket/**/*.py",
     "retos/reto[0-9]_*.py",

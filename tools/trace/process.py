@@ -3,7 +3,7 @@
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass, field
 
-from ecomarket.scripts import CONSUMER_SCRIPTS
+from ecomarket.scripts import CONSUMER_SCRIPTS, SCRIPTS
 from tools.trace.messages import MAX_NAME, clean_for_display
 from tools.trace.risks import ReliabilityRule
 
@@ -13,11 +13,7 @@ SCRIPT_NAMES = {f"{script}.py": consumer for consumer, script in CONSUMER_SCRIPT
 # The connection names of the kit's own programs
 KIT_CONNECTION_NAMES = {
     *SCRIPT_NAMES,
-    "events_publisher_levels.py",
-    "simulate_fail_publisher.py",
-    "setup_queues.py",
-    "dead_letter_consumer.py",
-    "users_service.py",
+    *SCRIPTS,
     "broker_retries.py",
     "kit.py",
     "kit.py board",
