@@ -1,333 +1,48 @@
-"""Settings of every script: flag > environment > `.env` > default."""
+"""Settings of every script: flag > environment > `.env` > default.
 
-import os
-import re
-import ssl
-from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field, replace
-from functools import cache
-from pathlib import Path
-from typing import TYPE_CHECKING, Any
+_loading.py     load(), which chooses and checks each value
+_settings.py    ScriptSettings, its result
+_values.py      the defaults, and the values that each setting takes
+_dotenv.py      reads `.env`
+_topology.py    reads ecomarket/__init__.py
+url_parts.py    a broker that is given as host, user and password
+class_login.py  the teacher's account in a class
+sources.py      where each value came from
+"""
 
-from terminal import windows
-from common import settings
 from common.errors import ConfigError, FatalError
-from terminal.config import _dotenv, _topology, _values, class_login, sources, url_parts
-from terminal.config._topology import CONSUMERS as CONSUMERS
-from terminal.config._topology import EXCHANGE as EXCHANGE
-from terminal.config._topology import EXCHANGE_TYPE as EXCHANGE_TYPE
-from terminal.config._topology import TOPOLOGY_FILE as TOPOLOGY_FILE
-from terminal.config._topology import require_course_exchange as require_course_exchange
-from terminal.config._values import ADVICE, CHECKED_ON_USE
-from terminal.config._values import DEFAULTS as DEFAULTS
-from terminal.config._values import EVENT_FORMATS as EVENT_FORMATS
-from terminal.config._values import SMTP_PORTS as SMTP_PORTS
-from terminal.config._values import split_sender as split_sender
-from terminal.text_files import MAX_BYTES
-from terminal.urls import BrokerUrl, addresses_of, masked
+from terminal.config._loading import CLASS_FOLDER, ROOT, dotenv, load, parse_ca_file
+from terminal.config._settings import CLASS_VHOST, TEACHER, ScriptSettings, is_of_class
+from terminal.config._topology import (
+    CONSUMERS,
+    EXCHANGE,
+    EXCHANGE_TYPE,
+    TOPOLOGY_FILE,
+    require_course_exchange,
+)
+from terminal.config._values import DEFAULTS, EVENT_FORMATS, SMTP_PORTS, split_sender
+
+__all__ = [
+    "CLASS_FOLDER",
+    "CLASS_VHOST",
+    "CONSUMERS",
+    "DEFAULTS",
+    "EVENT_FORMATS",
+    "EXCHANGE",
+    "EXCHANGE_TYPE",
+    "ROOT",
+    "SMTP_PORTS",
+    "TEACHER",
+    "TOPOLOGY_FILE",
+    "ConfigError",
+    "KitError",
+    "ScriptSettings",
+    "dotenv",
+    "is_of_class",
+    "load",
+    "parse_ca_file",
+    "require_course_exchange",
+    "split_sender",
+]
 
 KitError = FatalError  # cli.run() prints it as one Spanish sentence
-ROOT = Path(__file__).resolve().parents[2]
-
-CLASS_VHOST = "clase"
-TEACHER = "profe"  # the teacher's user in a class, and its own vhost
-CLASS_FOLDER = ROOT / ".state" / "classroom"
-_PROPERTIES = "state_dir", "smtp_url", "smtp_from", "management_url", "event_format"
-
-
-@dataclass(frozen=True)
-class _Invalid:
-    """It stands for the value of a setting that is wrong."""
-
-    sentence: str
-
-
-@dataclass(frozen=True, init=False)
-class ScriptSettings(settings.Settings):
-    """The settings of common/, with what only the scripts have. load() makes them.
-
-    A property raises ConfigError if its setting is wrong, so that only a script that uses the
-    setting stops. Read it at the start of the script."""
-
-    # The queues that have their own retry delays in CONSUMERS
-    own_delays: Mapping[str, tuple[float, ...]] = field(hash=False, kw_only=True)
-    # The values of the properties. They are no fields of their own, because replace() reads every
-    # field, and a wrong one would raise.
-    on_use: Mapping[str, Any] = field(hash=False, kw_only=True, repr=False)
-
-    def __init__(
-        self, *, own_delays: Mapping[str, tuple[float, ...]], on_use: Mapping[str, Any], **rest: Any
-    ) -> None:
-        """Take the name of a property as well as that of a field, so that replace() does too."""
-        given = {name: rest.pop(name) for name in _PROPERTIES if name in rest}
-        object.__setattr__(self, "own_delays", own_delays)
-        object.__setattr__(self, "on_use", {**on_use, **given})
-        super().__init__(**rest)
-
-    def __post_init__(self) -> None:
-        """Take the queues from CONSUMERS, and then make the checks of common/."""
-        # In the shared vhost of a class, declare no queues: events would pile up in them.
-        named = () if any(map(is_of_class, self.urls)) else dict.fromkeys(CONSUMERS.values())
-        # If --queue names a consumer's queue, dead_letter_consumer.py says so itself, in Spanish.
-        queues = tuple(queue for queue in named if queue != self.dead_letter_queue)
-        object.__setattr__(self, "queues", queues)
-        super().__post_init__()
-        settings.check_delays(self.retry_delays)  # That is left to a class with its own delays_of.
-
-    @property
-    def state_dir(self) -> Path:
-        return _require_valid(self.on_use["state_dir"])
-
-    @property
-    def smtp_url(self) -> str:
-        """If it is empty, no e-mail is sent."""
-        return _require_valid(self.on_use["smtp_url"])
-
-    @property
-    def smtp_from(self) -> str:
-        """An address, or `Name <address>`. If it is empty, mail.sender() gives the sender."""
-        return _require_valid(self.on_use["smtp_from"])
-
-    if TYPE_CHECKING:  # mypy lets replace() take only fields.
-        management_url: str = ""
-    else:
-
-        @property
-        def management_url(self) -> str:
-            """It has no final slash or /api. If it is empty, each broker's usual one is used."""
-            return _require_valid(self.on_use["management_url"])
-
-    @property
-    def event_format(self) -> str:
-        return _require_valid(self.on_use["event_format"])
-
-    @property
-    def is_other_broker(self) -> bool:
-        """Whether --url names a broker that the environment, `.env` or the default does not."""
-        return self.on_use.get("is_other_broker", False)
-
-    def require(self, *properties: str) -> None:
-        """Raise ConfigError now for a wrong setting that the program would read only later."""
-        for name in properties:
-            _require_valid(self.on_use[name])
-
-    def problems(self) -> list[str]:
-        """Return a sentence for each wrong setting that load() has let pass."""
-        return [value.sentence for value in self.on_use.values() if isinstance(value, _Invalid)]
-
-    def delays_of(self, queue: str) -> tuple[float, ...]:
-        return self.own_delays.get(queue, self.retry_delays)
-
-    def key_of(self, queue: str) -> str:
-        first, *others = _topology.queue_binding_keys(queue) or ("",)
-        if others:
-            _warn_of_unused_keys(queue)
-        return first
-
-    def keys_of(self, queue: str) -> tuple[str, ...]:
-        keys = _topology.queue_binding_keys(queue)
-        return keys if len(keys) > 1 else super().keys_of(queue)
-
-    def with_more_delays(self, *delays: float) -> "ScriptSettings":
-        """Return settings in which every queue also has these delays, and those of RETRY_DELAYS."""
-        common = (*self.retry_delays, *delays)
-        own = {queue: (*its_own, *common) for queue, its_own in self.own_delays.items()}
-        return replace(self, retry_delays=common, own_delays=own)
-
-
-def _require_valid(value: Any) -> Any:
-    if isinstance(value, _Invalid):
-        raise ConfigError(value.sentence)
-    return value
-
-
-def load(flags: dict[str, str | None] | None = None) -> ScriptSettings:
-    """Return the validated settings. Raises ConfigError.
-
-    `flags` holds the values from the command line, by the name of their setting. Other names are
-    ignored. A wrong setting of CHECKED_ON_USE raises here only if it is one of them."""
-    from_flags = {name: value for name, value in (flags or {}).items() if value is not None}
-    for name in ("STATE_DIR", "RABBITMQ_CA_FILE"):
-        if from_flags.get(name, "")[:1] not in ("", "~"):  # relative to the folder of the shell
-            from_flags[name] = str(Path(from_flags[name]).absolute())
-    _drop_stale_key_log()
-    _topology.check_exchange()
-    file = _dotenv.read(ROOT)
-    _dotenv.warn_of_unused_lines(ROOT, file)
-    in_file = file.values
-    exported = {name: _unquoted(os.environ.get(name, "")) for name in DEFAULTS}
-    chosen = _set(in_file) | _set(exported) | from_flags
-    parts = url_parts.parts_in(in_file) | url_parts.parts_in(_exported_parts())
-    if url_parts.VHOST in from_flags:  # It takes precedence, also over the vhost of a URL.
-        parts.pop(url_parts.VHOST, None)
-    values = DEFAULTS | chosen
-    sources.record_sources(from_flags, _set(exported), _set(in_file))
-    if "RABBITMQ_URL" not in chosen and parts:
-        _warn_of_two_passwords(in_file)
-        sources.record_url_part_sources(
-            url_parts.parts_in(_exported_parts()), url_parts.parts_in(in_file)
-        )
-        values["RABBITMQ_URL"] = url_parts.url_of(parts)
-
-    def read(name: str, parse: Callable) -> Any:
-        if name in file.problems and not exported[name] and name not in from_flags:
-            return _Invalid(file.problems[name])
-        value = _parse(name, values[name], parse)
-        return value if name in CHECKED_ON_USE and name not in from_flags else _require_valid(value)
-
-    urls = read("RABBITMQ_URL", _values.parse_urls)
-    if values["RABBITMQ_URL"] == in_file.get("RABBITMQ_URL"):
-        for name in url_parts.contradicting(parts, urls[0]):
-            sources.warn(f"{name} no se usa, porque RABBITMQ_URL, en .env, tiene prioridad.")
-    is_other_broker = "RABBITMQ_URL" in from_flags and addresses_of(urls).isdisjoint(
-        _addresses_without_flag(_set(in_file) | _set(exported), parts)
-    )
-    management_url = read("RABBITMQ_MANAGEMENT_URL", _values.parse_management_url)
-    ca_file = read("RABBITMQ_CA_FILE", parse_ca_file)
-    uses_tls = any(
-        str(url).lower().startswith(("amqps:", "https:")) for url in (*urls, management_url)
-    )
-    is_ca_file_ignored = isinstance(ca_file, _Invalid) and not uses_tls
-    loaded = ScriptSettings(
-        urls=urls,
-        retry_delays=read("RETRY_DELAYS", _values.parse_delays),
-        queue_type=read("QUEUE_TYPE", _values.parse_queue_type),
-        ca_file=None if is_ca_file_ignored else _require_valid(ca_file),
-        exchange=EXCHANGE,
-        exchange_type=EXCHANGE_TYPE,
-        on_use={
-            "state_dir": read("STATE_DIR", _path),
-            "smtp_url": read("SMTP_URL", _values.parse_smtp_url),
-            "smtp_from": read("SMTP_FROM", _values.parse_sender),
-            "management_url": management_url,
-            "event_format": read("EVENT_FORMAT", _values.parse_event_format),
-            "ca_file": ca_file,  # It is here for problems(), in case it is wrong and ignored.
-            "is_other_broker": is_other_broker,
-        },
-        own_delays=_topology.load_per_queue_retry_delays(),
-    )
-    if sources.is_from_environment("RABBITMQ_URL"):
-        for name in url_parts.contradicting(url_parts.parts_in(in_file), urls[0]):
-            sources.record_dotenv_override(name, by="RABBITMQ_URL")
-    for warning in sources.take_override_warnings():
-        sources.warn(warning)
-    if url_parts.VHOST in from_flags:
-        return replace(loaded, urls=_in_vhost_of_flag(urls, from_flags))
-    return loaded
-
-
-def _addresses_without_flag(chosen: Mapping[str, str], parts: Mapping[str, str]) -> set[str]:
-    """Return the broker's addresses if there were no --url, or none if those settings are wrong."""
-    try:
-        text = chosen.get("RABBITMQ_URL") or url_parts.url_of(parts)
-        return addresses_of(_values.parse_urls(text))
-    except (ConfigError, ValueError):
-        return set()
-
-
-def _in_vhost_of_flag(urls: tuple[str, ...], flags: Mapping[str, str]) -> tuple[str, ...]:
-    """Return the URLs for the vhost of --vhost. Raises ConfigError.
-
-    A broker's administrator has no access to the vhosts of a class. So the folder that created the
-    class enters the teacher's two with the teacher's account, unless --url gives a login."""
-    vhost = url_parts.parse_vhost(flags[url_parts.VHOST])
-    if vhost in (CLASS_VHOST, TEACHER) and "RABBITMQ_URL" not in flags:
-        urls = class_login.as_teacher(urls, CLASS_FOLDER)
-    return tuple(BrokerUrl(url).with_vhost(vhost) for url in urls)
-
-
-def _parse(name: str, text: str, parse: Callable[[str], object]) -> object:
-    """Return the value of a setting, or an _Invalid."""
-    try:
-        return parse(text)
-    except ConfigError as error:
-        return _Invalid(str(error))
-    # An SSLError is an OSError, and an unknown ~user raises RuntimeError.
-    except (ValueError, OSError, RuntimeError):
-        # The value may be a URL given by mistake, with a password in it.
-        can_be_shown = name in ("RETRY_DELAYS", "QUEUE_TYPE") and "@" not in text
-        shown = f"={text[:60]!r}" * can_be_shown
-        return _Invalid(f"{name}{shown} no vale: {ADVICE[name]}.")
-
-
-@cache  # A consumer declares its queue every few seconds.
-def _warn_of_unused_keys(queue: str) -> None:
-    sources.warn(
-        f"{queue} tiene varias claves en CONSUMERS, y key_of() solo da la primera. Para enlazarlas"
-        " todas, pon queue_bind en un bucle: for key in settings.keys_of(QUEUE)."
-    )
-
-
-def _exported_parts() -> dict[str, str]:
-    """Return the parts of the URL in the environment. The login is taken literally, as docker
-    compose takes it: a password may begin and end with a quote or a space."""
-    exported = {name: os.environ.get(name, "") for name in url_parts.NAMES}
-    return {
-        name: value if name in url_parts.LOGIN else _unquoted(value)
-        for name, value in exported.items()
-    }
-
-
-def _warn_of_two_passwords(in_file: Mapping[str, str]) -> None:
-    password = in_file.get(url_parts.PASSWORD)
-    other = in_file.get(url_parts.PASS)
-    if password and other and password != other:
-        sources.warn(
-            f"{url_parts.PASS} no se usa, porque {url_parts.PASSWORD}, en .env, tiene prioridad."
-        )
-
-
-def _drop_stale_key_log() -> None:
-    """Unset SSLKEYLOGFILE if the file cannot be written, because every TLS connection would fail.
-
-    A lesson with Wireshark often leaves the variable behind."""
-    file = os.environ.get("SSLKEYLOGFILE")
-    if file and not os.access(file if os.path.exists(file) else Path(file).parent, os.W_OK):
-        del os.environ["SSLKEYLOGFILE"]
-
-
-def is_of_class(url: str) -> bool:
-    """Return whether the URL leads to the vhost that a class shares.
-
-    No class has the user guest, so with that user a vhost of the same name is somebody's own."""
-    broker = BrokerUrl(url)
-    return broker.vhost == CLASS_VHOST and broker.user != "guest"
-
-
-def _set(values: Mapping[str, str]) -> dict[str, str]:
-    """Return the settings that have a value. An empty one counts as unset."""
-    return {name: values[name] for name in DEFAULTS if values.get(name)}
-
-
-def _unquoted(value: str) -> str:
-    """Remove the quotes and spaces around the value of an environment variable.
-
-    cmd leaves them there after `set NAME="value" && …`, and so does `docker run --env-file`."""
-    value = value.strip()
-    return value[1:-1] if re.fullmatch(r"""(["']).*\1""", value, re.DOTALL) else value
-
-
-def dotenv() -> dict[str, str]:
-    """Return all that the kit's `.env` sets. Raises ConfigError."""
-    return _dotenv.read(ROOT).values
-
-
-def _path(text: str) -> Path:
-    if not text or "\0" in text:
-        raise ValueError(text)
-    if windows.is_bad_name(Path(text)):
-        raise ConfigError(f"No se puede usar {masked(text)}: {windows.BAD_NAME}.")
-    return ROOT / Path(text).expanduser()
-
-
-def parse_ca_file(text: str) -> Path | None:
-    """Return the path of a file of certificates, or None for "".
-
-    Raises ValueError, OSError, RuntimeError or ConfigError for any other file."""
-    if not text:
-        return None
-    file = _path(text)
-    if not file.is_file() or file.stat().st_size > MAX_BYTES:  # OpenSSL would read it to its end.
-        raise ValueError(text)
-    ssl.create_default_context(cafile=file)
-    return file

@@ -11,6 +11,7 @@ import pytest
 from terminal import config
 from tests.support.docker import fake_docker
 from tests.support.paths import ROOT
+from tests.support.settings import replace_folder
 from tests.support.waiting import wait_until
 from tools.brokers import accounts, compose
 from tools.brokers.node import MAX_OPEN_FILES, Node, new_node
@@ -36,7 +37,7 @@ def test_what_docker_compose_says_is_shown_line_by_line(failing_docker, capsys):
 def test_ctrl_c_while_docker_starts_the_broker_stops_it_again(tmp_path, monkeypatch):
     fake_docker(f'echo "$*" >> {tmp_path / "calls"}', tmp_path, monkeypatch)
     monkeypatch.setattr(compose, "AMQP_PORT", free_port())
-    monkeypatch.setattr(config, "ROOT", tmp_path)  # a .env in the kit would add a flag
+    replace_folder(monkeypatch, "ROOT", tmp_path)  # a .env in the kit would add a flag
     run = compose.docker_compose
 
     def interrupted(words, *more):
@@ -119,7 +120,7 @@ def test_every_broker_of_the_kit_has_the_user_of_env_example_which_is_the_defaul
 
 
 def test_the_user_of_docker_compose_is_read_as_the_other_settings_are(tmp_path, monkeypatch):
-    monkeypatch.setattr(config, "ROOT", tmp_path)
+    replace_folder(monkeypatch, "ROOT", tmp_path)
     (tmp_path / ".env").write_text("RABBITMQ_USER=ana\nRABBITMQ_PASSWORD=x y\n", "utf-16")
     assert compose.ComposeBroker().url.startswith("amqp://ana:x%20y@127.0.0.1:")
 
@@ -127,7 +128,7 @@ def test_the_user_of_docker_compose_is_read_as_the_other_settings_are(tmp_path, 
 def test_the_environment_changes_the_user_of_docker_compose_and_of_the_scripts(
     tmp_path, monkeypatch
 ):
-    monkeypatch.setattr(config, "ROOT", tmp_path)
+    replace_folder(monkeypatch, "ROOT", tmp_path)
     shutil.copy(ROOT / ".env.example", tmp_path / ".env")
     monkeypatch.delenv("RABBITMQ_URL", raising=False)
     monkeypatch.setenv("RABBITMQ_USER", "ana")

@@ -12,6 +12,7 @@ from terminal.config import KitError
 from terminal.management import ALL_PERMISSIONS, ManagementClient
 from terminal.urls import BrokerUrl
 from tests.support.logins import COURSE, EVERYWHERE, accepting, accepting_the_course, log_in
+from tests.support.settings import replace_folder
 from tests.support.teacher import ROOM, teachers_computer
 from tests.support.waiting import wait_until
 from tools.board import interception
@@ -153,7 +154,7 @@ def test_a_password_that_a_person_chose_ends_the_courses_login_and_the_kits_does
     teacher, tmp_path, monkeypatch
 ):
     node = teacher.node
-    monkeypatch.setattr(config, "ROOT", tmp_path)
+    replace_folder(monkeypatch, "ROOT", tmp_path)
     access.change_guest_password(AdminClient(node.url, node.management_url, config.load()))
     broker_up(teacher)
     assert at(node) == EVERYWHERE
@@ -245,7 +246,7 @@ def test_the_login_of_a_node_is_shown_unless_it_has_a_class_or_a_chosen_password
 def test_the_login_of_compose_is_shown_unless_it_has_a_class_or_a_chosen_password(
     tmp_path, monkeypatch
 ):
-    monkeypatch.setattr(config, "ROOT", tmp_path)
+    replace_folder(monkeypatch, "ROOT", tmp_path)
     monkeypatch.setattr(compose, "STATE", tmp_path)
     broker = ComposeBroker()
     assert broker.login_to_show == GUEST

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from terminal import config
+from tests.support.settings import replace_folder
 from tools.brokers import node as nodes
 from tools.brokers.node_folder import runtime_folder
 from tools.system import dotenv_file
@@ -25,7 +25,7 @@ def open_umask():
 
 @pytest.fixture
 def dotenv(tmp_path, monkeypatch):
-    monkeypatch.setattr(config, "ROOT", tmp_path)
+    replace_folder(monkeypatch, "ROOT", tmp_path)
     (tmp_path / ".env").write_text("RETRY_DELAYS=1\n")
     return tmp_path / ".env"
 

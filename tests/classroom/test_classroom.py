@@ -21,6 +21,7 @@ from terminal.urls import BrokerUrl
 from tests.support.kit import succeeded
 from tests.support.logins import COURSE
 from tests.support.other_host import OtherHost
+from tests.support.settings import replace_folder
 from tests.support.teacher import ROOM, channel, classroom, teachers_computer, up
 from tests.support.users import NO_API
 from tests.support.waiting import wait_until
@@ -485,7 +486,7 @@ def test_a_notice_about_env_is_not_repeated_for_each_student(
     teacher, students, monkeypatch, tmp_path
 ):
     (tmp_path / ".env").write_text("EDITOR=vi\n", encoding="utf-8")
-    monkeypatch.setattr(config, "ROOT", tmp_path)
+    replace_folder(monkeypatch, "ROOT", tmp_path)
     made = succeeded(classroom(teacher, "up"))
     assert 0 < made.stderr.count("EDITOR, en .env, no es un ajuste") < len(students)
 

@@ -20,6 +20,7 @@ from terminal.sentences import causes
 from tests.support.kit import Kit
 from tests.support.other_host import OtherHost
 from tests.support.paths import ROOT, WINDOWS, copy_packages
+from tests.support.settings import replace_folder
 from tools import environment
 from tools.classroom import reachability
 from tools.commands import join
@@ -151,7 +152,7 @@ def test_another_network_is_told_from_a_machine_that_hides_or_is_off(own, silenc
 @pytest.fixture
 def laptop(tmp_path, monkeypatch):
     """Return the kit's folder of a student, with nothing in it."""
-    monkeypatch.setattr(config, "ROOT", tmp_path)
+    replace_folder(monkeypatch, "ROOT", tmp_path)
     monkeypatch.setattr(environment, "enter", lambda yes: None)
     for name in config.DEFAULTS:
         monkeypatch.delenv(name, raising=False)

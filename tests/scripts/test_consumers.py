@@ -18,10 +18,11 @@ import pika
 import pytest
 
 import analytics_consumer
-from terminal import cli, config
+from terminal import cli
 from common import exchange
 from ecomarket import events
 from tests.support.fault_proxy import Proxy
+from tests.support.settings import replace_folder
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.windows(reason="a class starts and stops the consumers on Windows")
@@ -271,7 +272,7 @@ def test_a_report_of_a_mistyped_folder_exits_with_78_and_does_not_create_it(kit,
 
 
 def test_a_report_before_the_default_folder_is_there_is_no_mistake(tmp_path, monkeypatch, capsys):
-    monkeypatch.setattr(config, "ROOT", tmp_path)
+    replace_folder(monkeypatch, "ROOT", tmp_path)
     monkeypatch.delenv("STATE_DIR", raising=False)
     assert cli.state_dir(cli.consumer_options("", ["--report"]), "email") is None
     assert "Todavía no hay nada" in capsys.readouterr().out

@@ -9,8 +9,8 @@ from pathlib import Path
 import pika
 import pytest
 
-from terminal import config
 from tests.support.kit import Kit, succeeded
+from tests.support.settings import replace_folder
 from tools import environment
 from tools.brokers import compose, node
 from tools.brokers.node import new_node
@@ -28,7 +28,7 @@ def teachers_computer(folder: Path) -> Iterator[Kit]:
         patch.setattr(node, "LOCAL_NODE", own.folder)
         patch.setattr(compose, "STATE", folder)
         patch.setattr(store, "FOLDER", folder / "classroom")
-        patch.setattr(config, "CLASS_FOLDER", store.FOLDER)
+        replace_folder(patch, "CLASS_FOLDER", store.FOLDER)
         patch.setattr(network, "list_local_ip_addresses", lambda: [ROOM])
         patch.setattr(environment, "enter", lambda yes: None)
         yield Kit(own.url, folder / "state", node=own, management="")

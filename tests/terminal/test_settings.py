@@ -11,6 +11,7 @@ from terminal.config import DEFAULTS, ConfigError
 from terminal.config._values import NAMES
 from terminal.management import default_address
 from terminal.urls import BrokerUrl, masked
+from tests.support.settings import replace_folder
 from tools.system import dotenv_file
 
 pytestmark = pytest.mark.windows(reason="editors and shells of Windows write .env differently")
@@ -20,7 +21,7 @@ SECRET = "s3cr3t0"
 @pytest.fixture(autouse=True)
 def folder(tmp_path, monkeypatch):
     """Use a folder without .env and an environment without settings."""
-    monkeypatch.setattr(config, "ROOT", tmp_path)
+    replace_folder(monkeypatch, "ROOT", tmp_path)
     for name in NAMES:
         monkeypatch.delenv(name, raising=False)
     return tmp_path

@@ -8,12 +8,13 @@ from terminal import cli, config
 from terminal.config import sources
 from terminal.config._values import NAMES
 from tests.support.refusals import SECRET
+from tests.support.settings import replace_folder
 
 
 @pytest.fixture(autouse=True)
 def dotenv(tmp_path, monkeypatch):
     """Use a new process's state, and return the path of its .env."""
-    monkeypatch.setattr(config, "ROOT", tmp_path)
+    replace_folder(monkeypatch, "ROOT", tmp_path)
     monkeypatch.setattr(sources, "_warned", set())
     for name in (*NAMES, sources.OVERRIDDEN_ON_PURPOSE):
         monkeypatch.delenv(name, raising=False)

@@ -10,6 +10,7 @@ from dotenv import dotenv_values
 
 from terminal import config
 from terminal.text_files import MAX_BYTES, FileTooLarge, UnreadableText, read_text, require_readable
+from tests.support.settings import replace_folder
 from tools.classroom import roster
 from tools.system import dotenv_file, own_files, shell
 
@@ -31,7 +32,7 @@ PASSWORDS = ["luna-7", "a$b", "$$", "#a #b", "a'b", 'a"b', " a b ", r"a\\b", "a\
 
 @pytest.fixture
 def file(tmp_path, monkeypatch):
-    monkeypatch.setattr(config, "ROOT", tmp_path)
+    replace_folder(monkeypatch, "ROOT", tmp_path)
     return tmp_path / ".env"
 
 

@@ -2,9 +2,10 @@
 
 import pytest
 
-from terminal import cli, config
+from terminal import cli
 from terminal.config import ConfigError, sources
 from terminal.config._values import NAMES
+from tests.support.settings import replace_folder
 from tools.classroom import store
 from tools.classroom.accounts import Student
 
@@ -14,8 +15,8 @@ ADMINISTRATOR = "amqp://jefa:sol-3@aula:5672/%2F"
 @pytest.fixture(autouse=True)
 def folder(tmp_path, monkeypatch):
     """Use a folder without .env and without a class, and an environment without settings."""
-    monkeypatch.setattr(config, "ROOT", tmp_path)
-    monkeypatch.setattr(config, "CLASS_FOLDER", tmp_path / "classroom")
+    replace_folder(monkeypatch, "ROOT", tmp_path)
+    replace_folder(monkeypatch, "CLASS_FOLDER", tmp_path / "classroom")
     monkeypatch.setattr(store, "FOLDER", tmp_path / "classroom")
     for name in NAMES:
         monkeypatch.delenv(name, raising=False)
