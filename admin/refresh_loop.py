@@ -19,7 +19,7 @@ def keep_looking(view) -> None:
 
     look() returns how many seconds to pause before the next call. Raises ConfigError, and
     BrokerUnavailable if it could never connect."""
-    console.ends_at_closed_pipe = True
+    console.end_at_closed_pipe(True)
     with cli.stop_on_signals(view, within_s=2):
         _refresh_until_done(view)
 

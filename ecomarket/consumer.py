@@ -100,7 +100,7 @@ class Consumer(Subscriber):
         self._signals = stop_on_signals(self, before_exit=self._clear_crash_count)
         listen(options.steps)
         if not (options.limit or options.idle_timeout):
-            console.ends_at_closed_pipe = True
+            console.end_at_closed_pipe(True)
         in_class = class_vhost.in_class(settings)
         super().__init__(
             name,

@@ -22,7 +22,7 @@ def print_no_broker(error: BrokerUnavailable) -> None:
 
 def print_stored(event: Event, waiting: int) -> None:
     with suppress(console.OutputError):
-        if console.json_mode:
+        if console.is_json_mode():
             user = {"user_id": event.user_id, "waiting": waiting}
             console.print_json(_build_json_log_entry("stored", event.id) | user)
         else:
@@ -44,7 +44,7 @@ def already_registered(email: str) -> str:
 def print_confirmed(event_ids: list[str]) -> None:
     """Print a line for each event, all in one write."""
     with suppress(console.OutputError):
-        if console.json_mode:
+        if console.is_json_mode():
             console.print_json(
                 *(_build_json_log_entry("confirmed", event_id) for event_id in event_ids)
             )
@@ -63,7 +63,7 @@ def print_end(counts: dict[str, int]) -> None:
 
 
 def print_report(counts: dict[str, int]) -> None:
-    if console.json_mode:
+    if console.is_json_mode():
         console.print_json(counts)
     else:
         console.print_line(_format_counts(counts))

@@ -99,7 +99,7 @@ class Tally:
                 label = _NEVER_SENT
         colour = "ok" if outcome == self.wanted else WORDS[outcome][1]
         shows_error = colour == "error" and self.counts[outcome] <= LINES_AT_MOST
-        if console.json_mode:
+        if console.is_json_mode():
             console.print_json({"id": event_id, **self._kind, "outcome": outcome})
         elif shows_error or not many:
             notes = notes or (console.clean(getattr(event, "label", "")),)

@@ -17,7 +17,7 @@ HEADING = (
 
 
 def show(found: DeadLetter, number: int, full: bool) -> None:
-    if console.json_mode:
+    if console.is_json_mode():
         return console.print_json(found.as_json())
     for line in lines(found, number) if full else [one_line(found)]:
         console.print_line(line)

@@ -40,7 +40,7 @@ class Outcomes:
         if outcome == "refused" and isinstance(found, DeadLetter) and not found.is_of_kit:
             label = REFUSED_ELSEWHERE
         self._account[label.partition(";")[0]] += 1
-        if console.json_mode:
+        if console.is_json_mode():
             console.print_json({"id": found.id, "outcome": outcome, "consumer": found.consumer})
         elif number <= LINES_AT_MOST or number % EVERY == 0:
             console.print_line(

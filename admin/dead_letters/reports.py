@@ -33,7 +33,7 @@ def summary(dead_letters: DeadLetters, options: Namespace) -> None:
     """Print how many dead letters there are for each error and consumer."""
     counts = Counter((found.error_type, found.consumer) for found in chosen(dead_letters, options))
     most_first = sorted(counts.items(), key=lambda item: (-item[1], item[0]))
-    if console.json_mode:
+    if console.is_json_mode():
         return console.print_json(
             *(
                 {"error": error, "consumer": consumer, "count": number}

@@ -33,7 +33,7 @@ def print_finding(finding: Finding, title: str = "") -> None:
 def report(findings: list[Finding]) -> int:
     """Print the result of `setup_queues.py --check`, and return its exit code."""
     for finding in findings:
-        if console.json_mode and finding.status == FAILED:
+        if console.is_json_mode() and finding.status == FAILED:
             console.print_json({"difference": finding.detail, "code": finding.code})
         elif finding.status == OK:  # The only ✔ is that of the whole check.
             console.print_line(console.clean(finding.detail))

@@ -29,7 +29,7 @@ class Flow:
         self._management = Management(settings)
         self._waiting: dict[str, Waiting] = {}
         self._last_line = ""
-        self._redraws = console.takes_escape_codes(sys.stdout) and not console.json_mode
+        self._redraws = console.takes_escape_codes(sys.stdout) and not console.is_json_mode()
 
     def done(self) -> bool:
         return self.stop_wanted
@@ -46,7 +46,7 @@ class Flow:
             if state.is_retry
         }
         others = self._management.other_queues
-        if console.json_mode:
+        if console.is_json_mode():
             console.print_json(
                 {
                     "time": now(),

@@ -39,7 +39,7 @@ def print_queues(connection: Connection, options: Namespace) -> None:
 
 def print_mermaid(settings: ScriptSettings) -> None:
     diagram = diagrams.mermaid(settings)
-    if console.json_mode:
+    if console.is_json_mode():
         console.print_json({"mermaid": diagram})
     else:
         console.print_line(diagram)

@@ -7,7 +7,7 @@ from contextlib import nullcontext
 
 import pytest
 
-from terminal import cli, config, console
+from terminal import cli, config
 from tests.support.grading import judged, run_in_copy, write
 from tests.support.student_programs import changed, solution
 from tools.commands import grade
@@ -196,7 +196,7 @@ def grade_one(shared_node, tmp_path, monkeypatch, capsys):
     """Return a function that grades one program in challenge 1, and returns its JSON."""
     monkeypatch.setattr(brokers, "open_broker", lambda *_: nullcontext(shared_node))
     monkeypatch.setattr(grade, "RESULTS_FOLDER", tmp_path / ".state")
-    monkeypatch.setattr(console, "json_mode", True)
+    monkeypatch.setattr("terminal.console._output._json_mode", True)
     monkeypatch.setattr(cli, "at_terminal", lambda: False)
     monkeypatch.chdir(tmp_path)
 

@@ -5,7 +5,6 @@ from contextlib import nullcontext
 
 import pytest
 
-from terminal import console
 from tests.support.student_programs import starter
 from tools.commands import arguments, build, grade
 from tools.judge import batch, brokers, jobs
@@ -42,7 +41,7 @@ def run(tmp_path, monkeypatch, capsys):
 
     def run(command, text, *flags):
         (file := tmp_path / "altas.py").write_text(text, encoding="utf-8")
-        monkeypatch.setattr(console, "json_mode", "--json" in flags)
+        monkeypatch.setattr("terminal.console._output._json_mode", "--json" in flags)
         parsed = arguments.build_parser().parse_args([command, str(file), *flags])
         return {"build": build, "grade": grade}[command].run(parsed), capsys.readouterr().out
 

@@ -83,7 +83,7 @@ class PausedTerminal(io.TextIOWrapper):
 def test_a_long_pause_takes_no_more_memory_and_the_lines_left_out_are_counted_in_their_place(
     monkeypatch,
 ):
-    monkeypatch.setattr(console, "json_mode", False)
+    monkeypatch.setattr("terminal.console._output._json_mode", False)
     total = 4 * MAX_WRITES
     with closing(PausedTerminal()) as terminal, redirect_stdout(terminal):
         with console.in_background():

@@ -20,7 +20,7 @@ from urllib.parse import urlsplit
 import pika
 import pytest
 
-from terminal import cli, config, console
+from terminal import cli, config
 from common import dead_letters, exchange, retry
 from ecomarket import CONSUMERS, events
 from tests.support.paths import ROOT
@@ -199,7 +199,7 @@ class Kit:
             patch.setattr(sys, "argv", [script, *arguments])
             patch.setattr(sys, "stdin", io.StringIO(typed))
             patch.setattr(sys.stdin, "isatty", lambda: typed is not None)
-            patch.setattr(console, "json_mode", False)
+            patch.setattr("terminal.console._output._json_mode", False)
             patch.setattr(dead_letters, "PATIENCE_S", PATIENCE_S)
             patch.setattr(dead_letters, "ALONE_PATIENCE_S", PATIENCE_S)
             patch.chdir(self.state.parent)

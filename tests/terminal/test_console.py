@@ -32,7 +32,7 @@ class Terminal(IdleShell):
 
 @pytest.fixture(autouse=True)
 def plain(monkeypatch):
-    monkeypatch.setattr(console, "json_mode", False)
+    monkeypatch.setattr("terminal.console._output._json_mode", False)
     for name in ("NO_COLOR", "TERM"):
         monkeypatch.delenv(name, raising=False)
 
@@ -105,7 +105,7 @@ def test_a_word_without_an_end_and_a_line_that_fits_but_for_its_colour_stay_whol
 
 def test_in_a_pipe_and_with_json_no_line_is_broken(monkeypatch):
     assert printed(io.StringIO(), monkeypatch, SENTENCE) == f"{SENTENCE}\n"
-    monkeypatch.setattr(console, "json_mode", True)
+    monkeypatch.setattr("terminal.console._output._json_mode", True)
     errors = Terminal()
     monkeypatch.setattr(sys, "stderr", errors)
     console.print_error(SENTENCE.replace("\x1b[1m", "").replace("\x1b[0m", ""))
@@ -146,7 +146,7 @@ def test_a_terminal_that_is_closed_during_a_question_says_no(monkeypatch):
 
 def test_with_json_data_goes_to_stdout_and_text_to_stderr(capsys, monkeypatch):
     console.print_line("para la clase")
-    monkeypatch.setattr(console, "json_mode", True)
+    monkeypatch.setattr("terminal.console._output._json_mode", True)
     console.print_line("para quien mira")
     console.print_json({"nombre": "José 🎉\x1b[2J"})
     out, err = capsys.readouterr()

@@ -236,7 +236,7 @@ def _store_and_print_result(
             passed_before = stored.best >= failure.stage
             hints = build.hints_for_failure(failure)[: stored.hints] if new_hints else []
             fields |= {"passed_before": passed_before, "hints": hints}
-            if not console.json_mode:
+            if not console.is_json_mode():
                 _print_evidence_and_hints(build, failure, hints)
                 _print_warnings(result)
                 _print_failure(build, failure, passed_before)
@@ -247,10 +247,10 @@ def _store_and_print_result(
             code = cli.EXIT_PARTLY
             _print_warnings(result)
             console.print_line(f"\n{PARTLY_CHECKED.format(passed=result.passed)}", "warn")
-        elif not console.json_mode:
+        elif not console.is_json_mode():
             _print_warnings(result)
             console.print_line(f"\n{ALL_PASSED}", "ok")
-    if console.json_mode:
+    if console.is_json_mode():
         console.print_json(fields)
     return code
 
@@ -287,7 +287,7 @@ def _print_evidence_and_hints(
 
 
 def _print_warnings(result: BuildResult) -> None:
-    if result.warnings and not console.json_mode:
+    if result.warnings and not console.is_json_mode():
         console.print_line("")
         for warning in result.warnings:
             console.print_line(f"Aviso: {console.clean(warning)}.", "warn")

@@ -76,7 +76,7 @@ def run_up(
         ):
             return cli.EXIT_CHECK_FAILED
     provisioning.create_classroom(target, administrator, classroom, listed, existing)
-    if console.json_mode:
+    if console.is_json_mode():
         console.print_json(
             *(
                 {"name": student.name, "user": student.user, "url": classroom.student_url(student)}
@@ -181,7 +181,7 @@ def run_show(url: str | None = None, management_url: str | None = None) -> int:
     students = status.fetch_student_statuses(
         _create_admin_client(target, settings), classroom.students
     )
-    if console.json_mode:
+    if console.is_json_mode():
         console.print_json(*map(asdict, students))
     else:
         _print_status_table(students, distinct_names(classroom.students, MAX_NAME_COLUMNS))

@@ -122,7 +122,7 @@ def _grade_program(
                 result = batch.run_job(broker, GradingJob(file, number, ""), seed, page_file)
             else:
                 result = grade(broker, command, number, seed, page_file=page_file)
-            if console.json_mode:
+            if console.is_json_mode():
                 console.print_json(result.as_json())
             else:
                 print_result(result)
@@ -134,7 +134,7 @@ def _grade_program(
                     f" retos; con --no-course los califica todos. {TRY_COURSE}",
                     "warn",
                 )
-                if console.json_mode:
+                if console.is_json_mode():
                     reason = f"no se juzgó, porque el programa no tomó nada de {QUEUE}"
                     for other in numbers[1:]:
                         console.print_json(ungraded_result(other, seed, reason).as_json())
@@ -169,7 +169,7 @@ def _grade_by_stages(broker: DisposableBroker | str, file: Path, problem: str, s
     job = GradingJob(file, 0, problem, course=True, calls_consume=consumes)
     console.print_line(f"{JUDGED_AS_COURSE_NOTICE} Con --no-course, lo califica con los retos.")
     result = batch.run_job(broker, job, seed)
-    if console.json_mode:
+    if console.is_json_mode():
         console.print_json(result.as_json())
     print_message_body(result.evidence.body)
     _print_warnings(result)
@@ -268,7 +268,7 @@ def _report_row(name: str, result: ChallengeResult, table: ResultsCsvWriter) -> 
     label, colour = VERDICTS[result.verdict]
     sentence = rows.summarize_result(result)
     table.write_result(name, result, sentence)
-    if console.json_mode:
+    if console.is_json_mode():
         console.print_json({"file": name} | result.as_json())
     line = f"Reto {result.challenge}: {label}" if result.challenge else label
     console.print_line(f"  {line}: {console.clean(sentence)}" if sentence else f"  {line}", colour)

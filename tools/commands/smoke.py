@@ -20,7 +20,7 @@ def run(arguments: Namespace) -> int:
 
 
 def print_step(step: StepResult) -> None:
-    if console.json_mode:
+    if console.is_json_mode():
         fields = {"step": step.name, "ms": step.ms, **asdict(step.finding)}
         if step.greeting:
             fields |= {"product": step.greeting.product, "version": step.greeting.version}
