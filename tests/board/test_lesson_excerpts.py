@@ -32,8 +32,15 @@ def test_each_step_shows_the_code_that_was_recorded(request):
 
 
 @pytest.mark.parametrize("earlier", MOVED)
-def test_a_lesson_that_quotes_a_moved_file_shows_the_new_one_even_beside_a_leftover(earlier):
-    files = [*excerpts.allowed_source_files(), earlier]
+def test_a_lesson_that_quotes_a_moved_file_shows_the_new_one(earlier):
+    files = excerpts.allowed_source_files()
     shown = excerpts.parse(f'{earlier}: """', files).read()
     assert shown["file"] == MOVED[earlier]
     assert shown["lines"]
+
+
+@pytest.mark.parametrize("earlier", ["ecomarket/mail.py", "ecomarket/mail/__init__.py"])
+@pytest.mark.parametrize("line", ["def send(", "def _log_in(", "class MailRefused", "QUOTA ="])
+def test_a_lesson_that_quotes_a_file_that_was_split_still_shows_its_lines(earlier, line):
+    shown = excerpts.parse(f"{earlier}: {line}", excerpts.allowed_source_files()).read()
+    assert shown["lines"][0]["text"].startswith(line)

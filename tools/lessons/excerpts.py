@@ -10,7 +10,7 @@ line with `delivery_mode`. The lines are read when the step begins, because stud
 
 import re
 import textwrap
-from collections.abc import Collection, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
 from typing import TypedDict
@@ -18,7 +18,7 @@ from typing import TypedDict
 from ecomarket import CONSUMERS
 from ecomarket.scripts import SCRIPTS
 from terminal.config import ROOT
-from tools.lessons.moved_files import MOVED
+from tools.lessons.moved_files import MOVED, SPLIT
 from tools.lessons.spelling import LessonSyntaxError, quote, unrecognized_text_error
 
 OTHER_SOURCES = (
@@ -93,20 +93,24 @@ class CodeExcerpt:
         return lines[: end + 1][:MAX_LINES] if end < len(lines) else []
 
 
-def parse(text: str, files: Collection[str]) -> CodeExcerpt:
+def parse(text: str, files: Mapping[str, Path]) -> CodeExcerpt:
     """Parse a line of the key `código`, which must name one of these files.
 
     Raises LessonSyntaxError.
     """
     file, _, lines = (part.strip() for part in text.partition(":"))
-    file = MOVED.get(file, file)  # An update may have left the earlier file behind.
+    file = MOVED.get(file, file)
     if file not in files:
         raise LessonSyntaxError(f"{quote(file)} no es un archivo de código del kit")
     after, _, lines = lines.rpartition(" > ")
     first, _, last = lines.partition(" ... ")
     if not first:
         raise unrecognized_text_error(text)
-    return CodeExcerpt(file, after.strip(), first.strip(), last.strip())
+    excerpts = [
+        CodeExcerpt(name, after.strip(), first.strip(), last.strip())
+        for name in (file, *SPLIT.get(file, ()))
+    ]
+    return next((excerpt for excerpt in excerpts if excerpt.find_lines(files)), excerpts[0])
 
 
 def allowed_source_files() -> dict[str, Path]:

@@ -40,6 +40,15 @@ MOVED = {
     "ecomarket/ledger.py": "ecomarket/state/ledger.py",
     "ecomarket/mail.py": "ecomarket/mail/__init__.py",
     "ecomarket/maildir.py": "ecomarket/state/maildir.py",
-    "ecomarket/smtplib_host.py": "ecomarket/mail/__init__.py",
+    "ecomarket/smtplib_host.py": "ecomarket/mail/_client.py",
     "ecomarket/web/_bad_json.py": "ecomarket/web/_json_body.py",
+}
+# These files still exist, but some of their lines are now in others.
+SPLIT = {
+    "ecomarket/mail/__init__.py": (
+        "ecomarket/mail/_session.py",
+        "ecomarket/mail/_failures.py",
+        "ecomarket/mail/_client.py",
+        "ecomarket/mail/_errors.py",
+    ),
 }
