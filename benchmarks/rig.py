@@ -171,7 +171,6 @@ class Bench:
         """Put this many new events in the loyalty queue, and in no other."""
         self.purge()
         with ConfirmedChannel(self.settings, TIMEOUT_S) as channel:
-            channel.confirm_delivery()
             for _ in range(count):
                 event = user_created("Juan", "juan@eco.com")
                 channel.basic_publish("", QUEUE, encode(event), properties(event, 2), True)

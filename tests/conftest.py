@@ -43,8 +43,6 @@ from tools.commands.test import variables_for
 from tools.system import dev_tools
 from tools.system.packages import has_apt
 
-# An update that is unpacked over 11.3 leaves these behind, and pytest would stop at their imports.
-collect_ignore = [f"released/test_{name}.py" for name in ("last_release", "names", "updates")]
 SEED = os.environ.get("KIT_SEED") or uuid.uuid4().hex
 STAGE = os.environ.get("KIT_STAGE")
 IS_WINDOWS_STAGE = STAGE in ("windows", "heavy-windows")

@@ -135,11 +135,6 @@ class Delivery:
         self._outcome_for_the_log = ""
 
     @property
-    def has_verb(self) -> bool:
-        """Whether it is settled: basic_ack(), retry() or dead_letter() has been called for it."""
-        return self.state.is_settled
-
-    @property
     def outcome(self) -> str:
         """One word for the log: "done", "duplicate", "retry" or "dead", or "" if it is too early.
 

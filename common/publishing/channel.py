@@ -297,9 +297,6 @@ class ConfirmedChannel:
                 at_risk = self.unanswered if self._outbox is None else ()
                 self._finalizer = weakref.finalize(self, _on_forgotten, self._loop.broker, at_risk)
 
-    def confirm_delivery(self) -> None:
-        """Do nothing, because the channel is always in confirm mode. pika has this method."""
-
     def _expect_answer(self, message: Message) -> None:
         """Enqueue a message whose answer the caller will take from answers()."""
         with self._lock:

@@ -82,7 +82,6 @@ def test_the_tests_that_the_rule_names_exist():
     assert {reach.READS_ALL_CODE, *reach.READERS_OF_TESTS} <= find_tests(ROOT)
 
 
-@pytest.mark.slow  # An update that is unpacked over the kit leaves other files there.
 def test_no_lower_test_imports_or_opens_an_upper_folder():
     names = "|".join(folder.rstrip("/").replace("/", r"\W+") for folder in reach.UPPER_FOLDERS)
     use = re.compile(rf'(from |import |")({names})\b|support\.pages')

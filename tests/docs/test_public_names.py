@@ -7,13 +7,9 @@ import pytest
 import common
 from tests.support.pages import read
 from tests.support.paths import ROOT
-from tools.commands.take import find_common_package_files
 
 PACKAGE = "(?:common|facturas)"  # facturas: its name in the folder that the pages take
-MODULES = "|".join(
-    {file.relative_to(ROOT).with_suffix("").parts[1] for file in find_common_package_files()}
-    - {"__init__"}
-)
+MODULES = "|".join(file.stem for file in (ROOT / "common").glob("[a-z]*"))
 FILES = [
     file
     for pattern in ("README*.md", "docs/**/*", "tools/templates/**/*")

@@ -69,9 +69,7 @@ SAME_TO_THE_BROKER = (
     "service replays",
     "users",
 )
-BEFORE_THE_CONNECTION = [
-    f"terminal/{name}.py" for name in ("cli", "config", "_dotenv", "_topology", "_values")
-]
+BEFORE_THE_CONNECTION = "terminal/cli.py", "terminal/config/"
 
 # ---------------------------------------------------------------- the scenarios
 # run(script, …) runs the script under tests/faults/lines.py, and `kit` in the ordinary way.
@@ -485,7 +483,7 @@ def test_a_script_frozen_at_any_line_for_longer_than_the_heartbeat_loses_and_dou
         lambda name, _: [
             [{"at": line, "nth": 1, "stop_s": STOP_S}]
             for line, _ in lines_of(name)
-            if not line[-1] and line[0] not in BEFORE_THE_CONNECTION
+            if not line[-1] and not line[0].startswith(BEFORE_THE_CONNECTION)
         ],
         {0, EXIT_NO_BROKER},
         sample=WORKERS,

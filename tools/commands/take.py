@@ -4,7 +4,6 @@ The files of service/ are written as they are, with the package's name in the pl
 Standard library only.
 """
 
-import ast
 import keyword
 import os
 import re
@@ -74,7 +73,7 @@ def files(package: str) -> dict[str, str]:
     """Return the text of each file, by its path in the folder."""
     texts = {
         f"{package}/{file.relative_to(COMMON).as_posix()}": DOCS_CITATION.sub("", _read_text(file))
-        for file in find_common_package_files()
+        for file in sorted(COMMON.rglob("*.py"))
     }
     texts[f"{package}/__init__.py"] += f'\n\n__version__ = "{VERSION}"  # of rabbitmq-en-clase\n'
     texts[f"{package}/LICENSE"] = _read_text(ROOT / "LICENSE")
@@ -83,31 +82,6 @@ def files(package: str) -> dict[str, str]:
         for file in sorted(SERVICE_TEMPLATE_FOLDER.iterdir())
         if file.suffix in (".py", ".md", ".txt")
     }
-
-
-def find_common_package_files() -> list[Path]:
-    """Return common/__init__.py and every module that its import statements lead to.
-
-    The folder is not listed, because a kit that was unpacked over an older one has more files."""
-    helpers = [COMMON / "__init__.py"]
-    for file in helpers:  # the list grows meanwhile
-        helpers += sorted(_find_imported_files(file) - set(helpers))
-    return helpers
-
-
-def _find_imported_files(file: Path) -> set[Path]:
-    """Return the files of common/ that this one imports, and the __init__.py of their folders."""
-    modules: set[Path] = set()
-    for node in ast.walk(ast.parse(_read_text(file))):
-        if isinstance(node, ast.ImportFrom) and node.level:
-            source = file.parents[node.level - 1].joinpath(*(node.module or "").split("."))
-            modules |= {source, source.parent, *(source / alias.name for alias in node.names)}
-    # As in Python, a folder hides a file of its name.
-    files = (
-        module / "__init__.py" if module.is_dir() else module.with_suffix(".py")
-        for module in modules
-    )
-    return {file for file in files if file.is_relative_to(COMMON) and file.is_file()}
 
 
 def _read_text(file: Path) -> str:
