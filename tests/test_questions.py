@@ -23,6 +23,7 @@ from tests.support.kit import Kit, succeeded
 from tests.support.paths import PACKAGES, ROOT
 from tools import environment
 from tools.brokers import compose, discovery, external, lifecycle, node
+from tools.brokers.node_errors import OldData
 from tools.classroom import store
 from tools.commands import board, grade
 from tools.commands import test as test_command
@@ -355,7 +356,7 @@ def set_old_data_aside(without_broker, start_nothing, monkeypatch):
 
     def start(_):
         if old.exists():
-            raise node.OldData("required feature flag not enabled")
+            raise OldData("required feature flag not enabled")
 
     monkeypatch.setattr(node.Node, "start", start)
     return Scene(without_broker, "kit.py broker up", old.exists)

@@ -256,7 +256,7 @@ def test_a_broker_that_a_terminal_starts_meanwhile_outlives_the_board(local, mon
 def test_broker_down_leaves_nothing_of_a_node_that_was_killed(local):
     local.kill()
     assert lifecycle.down()
-    assert not can_connect("127.0.0.1", local._ports["epmd"])
+    assert not can_connect("127.0.0.1", local.ports.epmd)
 
 
 @pytest.mark.heavy(reason="it starts a node for a second board")

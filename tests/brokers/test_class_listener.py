@@ -44,12 +44,12 @@ def test_a_class_of_an_earlier_release_is_open_after_an_update(teacher):
 def test_a_class_that_an_earlier_release_closed_stays_closed(tmp_path):
     node = Node(tmp_path)
     (tmp_path / "at-start.erl").touch()
-    assert node.class_host == ""
+    assert node.class_listener.host == ""
 
 
 def test_broker_up_says_when_it_cannot_open_the_class_and_opens_it_when_it_can(teacher):
     node = teacher.node
-    node.listen_for_class(ROOM)
+    node.class_listener.listen(ROOM)
     node.stop()
     with socket.create_server((ROOM, node.port)):
         assert CLOSED in teacher.call_ok("kit.py", "broker", "up", timeout=120).stdout
@@ -62,7 +62,7 @@ def test_a_warning_of_erlang_is_not_read_as_the_nodes_answer(tmp_path, monkeypat
     warning = "warning: the VM is running with native name encoding of latin1\n"
     monkeypatch.setattr(node, "ctl", lambda *_: warning)
     with pytest.raises(KitError, match="no pudo abrirse"):
-        node.listen_for_class("")
+        node.class_listener.listen("")
     monkeypatch.setattr(node, "ctl", lambda *_: warning + "ok\n")
-    node.listen_for_class("")
+    node.class_listener.listen("")
     assert (tmp_path / "class-host").exists()

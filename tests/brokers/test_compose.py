@@ -148,7 +148,9 @@ def test_a_container_may_open_as_many_files_as_a_private_node():
 @pytest.mark.parametrize("name", FILES)
 def test_a_health_check_that_runs_before_the_server_creates_no_cookie(server, tmp_path, name):
     """https://github.com/docker-library/rabbitmq/issues/695"""
-    environment = Node(tmp_path)._environment() | {"PATH": f"{server.parent}:{os.environ['PATH']}"}
+    environment = Node(tmp_path)._setup.environment() | {
+        "PATH": f"{server.parent}:{os.environ['PATH']}"
+    }
     done = subprocess.run(value_in(name, "test"), shell=True, env=environment, timeout=120)
     assert done.returncode != 0 and not (tmp_path / ".erlang.cookie").exists()
 
@@ -167,7 +169,7 @@ def test_the_health_check_of_the_compose_files_fails_during_an_alarm(fresh_node,
     # Each file first tests in its own way that the server has started.
     [check] = {value_in(name, "test").partition(" && ")[2] for name in FILES}
     node = fresh_node
-    environment = node._environment() | {"PATH": f"{server.parent}:{os.environ['PATH']}"}
+    environment = node._setup.environment() | {"PATH": f"{server.parent}:{os.environ['PATH']}"}
 
     def is_healthy() -> bool:
         return subprocess.run(check, shell=True, env=environment, timeout=120).returncode == 0

@@ -38,13 +38,13 @@ def test_the_start_script_gives_the_broker_any_login_and_shows_it_to_nobody(serv
     entry_point.chmod(0o755)
     script = start_script(name).replace("/tmp/", f"{tmp_path}/")
     with Node(tmp_path / "node", stock=True) as node:
-        node._write_configuration()
+        node._setup.write_configuration(node._ask_version)
         (node.folder / "advanced.config").unlink()  # It has the login of a private node.
         path = f"{tmp_path}:{server.parent}:{os.environ['PATH']}"
         variables = {"PATH": path, "KIT_USER": USER, "KIT_PASSWORD": PASSWORD}
         with subprocess.Popen(
             ["bash", "-c", script],
-            env=node._environment() | variables,
+            env=node._setup.environment() | variables,
             **processes.new_process_group_options(),
         ) as broker:
             try:

@@ -97,9 +97,9 @@ def test_somebodys_account_called_user_keeps_its_password_and_its_connections(te
     node.management.request("PUT", "permissions/%2F/user", ALL_PERMISSIONS)
     before = node.management.request("GET", "users/user")
     with log_in(node.url, "user", password) as channel:
-        node.listen_for_class(ROOM)
+        node.class_listener.listen(ROOM)
         assert at(node, ROOM, "user", password) == EVERYWHERE
-        node.listen_for_class("")
+        node.class_listener.listen("")
         broker_up(teacher)
         channel.queue_declare("", exclusive=True)
     assert node.management.request("GET", "users/user") == before
@@ -215,7 +215,7 @@ def test_a_node_that_listens_for_a_class_refuses_it_behind_the_board_and_after_a
     board.attach(relay, lambda event: None)
     try:
         assert at(node) == EVERYWHERE
-        node.listen_for_class(ROOM)
+        node.class_listener.listen(ROOM)
         wait_until(lambda: board.relays_classroom_traffic, "the relay at the address of the class")
         assert at(node) == at(node, ROOM) == set()
     finally:
@@ -227,7 +227,7 @@ def test_a_node_that_listens_for_a_class_refuses_it_behind_the_board_and_after_a
     assert at(node) == set() and not can_connect(ROOM, node.port)
     broker_up(teacher)
     assert at(node, ROOM) == set()
-    node.listen_for_class("")
+    node.class_listener.listen("")
     broker_up(teacher)
     assert at(node) == EVERYWHERE
 

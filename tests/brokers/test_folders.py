@@ -17,7 +17,8 @@ from tests.support.paths import ROOT, copy_packages
 from tests.support.smoke import wait_for_statistics
 from tests.support.waiting import wait_until
 from tools.brokers import node_folder, readiness
-from tools.brokers.node import Node, NodeError, new_node
+from tools.brokers.node import Node, new_node
+from tools.brokers.node_errors import NodeError
 from tools.system import processes
 from tools.system.ports import is_free
 
@@ -121,7 +122,7 @@ def test_a_node_whose_folder_was_deleted_is_found_and_stopped(folder, node):
     for line, code in (DOCTOR, 1), (UP, 69), ("kit.py broker status", 69):
         assert f"(proceso {pid}) sigue en marcha" in run(folder, line, code)
     assert "Nodo parado" in run(folder, DOWN)
-    assert not processes.exists(pid) and is_free(node._ports["epmd"])
+    assert not processes.exists(pid) and is_free(node.ports.epmd)
     run(folder, UP)
     run(folder, PUBLISH)
 

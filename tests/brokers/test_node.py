@@ -9,8 +9,9 @@ from contextlib import ExitStack, nullcontext
 import pytest
 
 from tests.support.paths import ROOT
-from tools.brokers import node
-from tools.brokers.node import Node, NodeError, PortTaken, new_node
+from tools.brokers import erlang, node, node_ports, node_setup
+from tools.brokers.node import Node, new_node
+from tools.brokers.node_errors import NodeError, PortTaken
 from tools.brokers.probes import answers_amqp
 from tools.system.ports import PORT_BLOCK_SIZE, free_port, is_free
 
@@ -36,7 +37,7 @@ def test_a_node_that_does_not_stop_is_killed_and_keeps_its_messages(own_kit, mon
 @pytest.mark.parametrize(
     "port, use",
     [
-        ("port", "AMQP"),
+        ("amqp", "AMQP"),
         ("management", "página de gestión"),
         ("distribution", "entre nodos"),
         ("epmd", "epmd"),
@@ -44,7 +45,7 @@ def test_a_node_that_does_not_stop_is_killed_and_keeps_its_messages(own_kit, mon
 )
 def test_a_node_whose_port_is_taken_names_the_port(server, tmp_path, port, use):
     with Node(tmp_path / "node") as own:
-        number = own._ports[port]
+        number = getattr(own.ports, port)
         with (
             socket.create_server(("127.0.0.1", number)),
             pytest.raises(PortTaken, match=rf"usa el puerto {number} \({use}"),
@@ -74,10 +75,10 @@ def test_a_stopped_node_waits_for_the_board_to_close_its_port(
                 board.close()
             return was_free
 
-        monkeypatch.setattr(node, "is_free", is_free_and_closed_afterwards)
-        monkeypatch.setattr(node, "BOARD_TIMEOUT_S", 0.2)
+        monkeypatch.setattr(node_ports, "is_free", is_free_and_closed_afterwards)
+        monkeypatch.setattr(node_ports, "BOARD_TIMEOUT_S", 0.2)
         with nullcontext() if is_closed_in_time else pytest.raises(PortTaken):
-            own.check_ports()
+            own.ports.check()
 
 
 @pytest.mark.slow
@@ -114,7 +115,7 @@ def test_a_new_node_chooses_again_if_a_port_is_taken_meanwhile(server, tmp_path,
     with socket.create_server(("127.0.0.1", 0)) as other:
         taken = other.getsockname()[1]
         choices = iter([taken])
-        monkeypatch.setattr(node, "free_port", lambda wanted=None: next(choices, free_port()))
+        monkeypatch.setattr(node_ports, "free_port", lambda wanted=None: next(choices, free_port()))
         with new_node(tmp_path / "node") as own:
             assert own.port != taken and answers_amqp("127.0.0.1", own.port)
     assert not (tmp_path / "node").exists()
@@ -153,7 +154,7 @@ def test_the_module_loader_finds_the_applications_and_keeps_the_code_path(shared
     """If it fails, a node only starts later, which no other test would notice."""
     found = shared_node.ctl(
         "eval",
-        f"Path = code:get_path(), Result = ({node._erlang_function(node.MODULE_LOADER)})(),"
+        f"Path = code:get_path(), Result = ({erlang.function(node_setup.MODULE_LOADER)})(),"
         " Path = code:get_path(), Result.",
     )
     if found.strip() == "not_needed":

@@ -29,9 +29,10 @@ from tools.board.classroom import _display_names_by_user
 from tools.brokers import node
 from tools.brokers.accounts import update_course_accounts
 from tools.brokers.base import NoBroker
+from tools.brokers.class_listener import MAX_CLASS_MESSAGE_BYTES
 from tools.brokers.demo_queues import IsolationError
 from tools.brokers.local import LocalBroker
-from tools.brokers.node import MAX_CLASS_MESSAGE_BYTES
+from tools.brokers.node_errors import OldData
 from tools.brokers.probes import known_faults
 from tools.brokers.vhosts import isolated_url
 from tools.classroom import access, accounts, network, passwords, roster, status, store
@@ -529,7 +530,7 @@ def test_a_class_whose_data_a_newer_rabbitmq_does_not_read_is_told_what_to_do(
     """tests/brokers/test_lifecycle.py tests setting the data aside, on a real broker."""
 
     def start(_):
-        raise node.OldData("required feature flag not enabled")
+        raise OldData("required feature flag not enabled")
 
     monkeypatch.setattr(node, "LOCAL_NODE", tmp_path / "broker")
     monkeypatch.setattr(node.Node, "start", start)

@@ -13,7 +13,8 @@ from terminal.config.url_parts import MANAGEMENT_PORT
 from terminal.management import PORT_OFFSET
 from tools.brokers.container import Container
 from tools.brokers.install import find_server
-from tools.brokers.node import CTL_TIMEOUT_S, Node, run_ctl
+from tools.brokers.node import Node
+from tools.brokers.rabbitmqctl import CTL_TIMEOUT_S, run_ctl
 from tools.commands.test import SHARED_CONTAINER, SHARED_NODE
 from tools.system.ports import PORTS, free_port, is_free
 from tools.wire.relay import Relay

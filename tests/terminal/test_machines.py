@@ -17,6 +17,7 @@ from tests.support.kit import Kit
 from tests.support.paths import ROOT, copy_packages
 from tests.support.refusals import EMAIL, SETUP, assert_refused
 from tools.brokers import compose, node
+from tools.brokers.node_errors import NodeError
 from tools.brokers.probes import known_faults
 from tools.system import shell
 from tools.system.ports import free_port
@@ -138,7 +139,7 @@ def test_an_authority_that_python_3_13_finds_too_lax_is_not_called_unknown():
 def test_a_file_of_the_node_that_a_power_cut_left_empty_is_named(tmp_path):
     """https://github.com/tempesta-tech/tempesta-test/issues/349"""
     (tmp_path / "ports.json").touch()
-    with pytest.raises(node.NodeError, match="ports.json está dañado"):
+    with pytest.raises(NodeError, match="ports.json está dañado"):
         node.Node(tmp_path)
 
 

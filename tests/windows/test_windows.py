@@ -13,6 +13,8 @@ from tests.support.paths import ROOT
 from tests.support.refusals import DEAD, EMAIL, SETUP, assert_refused
 from tests.support.waiting import wait_until
 from tools.brokers import discovery, node, portable
+from tools.brokers.class_listener import MAX_CLASS_MESSAGE_BYTES
+from tools.brokers.node_errors import NodeError
 from tools.judge.program import ProgramUnderTest
 from tools.judge.submission import split_command
 from tools.system import processes
@@ -174,9 +176,9 @@ def test_a_batch_file_gets_its_arguments_as_they_are(received, tmp_path):
 
 
 def test_the_whole_call_for_a_class_reaches_rabbitmqctl(received, tmp_path):
-    node.Node(tmp_path / "node").listen_for_class("")
+    node.Node(tmp_path / "node").class_listener.listen("")
     [action, call] = received()
-    assert action == "eval" and call.endswith(f",{node.MAX_CLASS_MESSAGE_BYTES}).")
+    assert action == "eval" and call.endswith(f",{MAX_CLASS_MESSAGE_BYTES}).")
 
 
 def test_the_judge_starts_a_batch_file_that_is_named_without_its_suffix(received, tmp_path):
@@ -208,7 +210,7 @@ def test_two_zips_are_unpacked_and_the_start_script_of_one_finds_the_erlang_of_t
     zips, tmp_path
 ):
     discovery.require_server(yes=False)
-    with pytest.raises(node.NodeError, match="found erlang for kit-"):
+    with pytest.raises(NodeError, match="found erlang for kit-"):
         node.Node(tmp_path / "node").start()
 
 

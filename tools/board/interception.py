@@ -125,7 +125,9 @@ class BrokerInterceptor:
 
         A classroom can open, move or close at any time.
         """
-        host = self._broker.node.class_host if isinstance(self._broker, LocalBroker) else ""
+        host = (
+            self._broker.node.class_listener.host if isinstance(self._broker, LocalBroker) else ""
+        )
         if host == "127.0.0.1":  # the relay listens there already
             host = ""
         if host == self._class_host:

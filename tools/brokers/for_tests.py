@@ -15,7 +15,8 @@ from tools.brokers import compose, discovery
 from tools.brokers.base import NoBroker
 from tools.brokers.container import Container, temporary_container
 from tools.brokers.install import find_server
-from tools.brokers.node import Node, NodeError, new_node
+from tools.brokers.node import Node, new_node
+from tools.brokers.node_errors import NodeError
 
 RAM_DISK_FOLDER = Path("/dev/shm")  # Linux has it
 MIN_FREE_BYTES = 2 * 1024**3  # a container, or a machine with little memory, has less there

@@ -9,7 +9,8 @@ from terminal.urls import AMQP_PORTS, BrokerUrl
 from tools.brokers import accounts
 from tools.brokers import node as nodes
 from tools.brokers.base import Broker, NoBroker, default_guest_login
-from tools.brokers.node import MovedData, Node, OldData, local_node, refuse_stray_node
+from tools.brokers.node import Node, local_node, refuse_stray_node
+from tools.brokers.node_errors import MovedData, OldData
 from tools.brokers.probes import answers_amqp
 from tools.system.ports import free_port
 
@@ -28,7 +29,7 @@ class LocalBroker(Broker):
 
     @property
     def login_to_show(self) -> tuple[str, str] | None:
-        return None if self.node.class_host else default_guest_login(self.url)
+        return None if self.node.class_listener.host else default_guest_login(self.url)
 
     def holds_public_port(self) -> bool:
         return (
@@ -79,16 +80,16 @@ class LocalBroker(Broker):
 
     def update_course_accounts(self) -> None:
         try:
-            accounts.update_course_accounts(self.node.ctl, bool(self.node.class_host))
+            accounts.update_course_accounts(self.node.ctl, bool(self.node.class_listener.host))
         except KitError as error:  # The node is of use without them.
             console.print_line(f"No se han comprobado las cuentas del curso. {error}", "warn")
 
     @property
     def classroom_host(self) -> str:
-        return self.node.class_host
+        return self.node.class_listener.host
 
     def listen_for_classroom(self, host: str) -> None:
-        self.node.listen_for_class(host)
+        self.node.class_listener.listen(host)
 
 
 def start_local_broker(url: str, yes: bool) -> LocalBroker:

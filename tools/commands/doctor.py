@@ -26,7 +26,8 @@ from tools import environment
 from tools.brokers import compose, portable
 from tools.brokers.compose import DockerProblem
 from tools.brokers.install import find_server
-from tools.brokers.node import NodeError, local_node, refuse_stray_node
+from tools.brokers.node import local_node, refuse_stray_node
+from tools.brokers.node_errors import NodeError
 from tools.brokers.probes import (
     RENEW_CERTIFICATE,
     answers_amqp,
@@ -318,7 +319,7 @@ def how_to_start_a_broker() -> str:
             node = local_node()
             if node and not node.running:
                 node.check_folder()
-                node.check_ports()
+                node.ports.check()
         except NodeError as error:
             sentence = str(error).rstrip(".")
             return sentence[0].lower() + sentence[1:]

@@ -14,7 +14,9 @@ from tools.brokers.base import NoBroker
 from tools.brokers.container import Container, temporary_container
 from tools.brokers.discovery import Source
 from tools.brokers.install import find_server
-from tools.brokers.node import MAX_COUNT_AGE_MS, NodeError, new_node
+from tools.brokers.node import new_node
+from tools.brokers.node_errors import NodeError
+from tools.brokers.node_setup import MAX_COUNT_AGE_MS
 from tools.judge.challenges import CHALLENGES
 from tools.judge.sandbox import DisposableBroker
 

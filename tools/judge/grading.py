@@ -9,7 +9,7 @@ from pika.exceptions import AMQPChannelError, AMQPError
 
 from common.exchange import topology
 from terminal.sentences.causes import describe
-from tools.brokers.node import NodeError
+from tools.brokers.node_errors import NodeError
 from tools.judge import address, guard
 from tools.judge._driver import (
     collect_evidence,
