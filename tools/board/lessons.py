@@ -27,7 +27,7 @@ from tools.board.scripts import ScriptRun, Scripts
 from tools.board.validation import InvalidRequest, Request, RequestHandler
 from tools.board.work import ScriptActivityStatus, ScriptActivityTracker, UnconfirmedEvents
 from tools.lessons import parser
-from tools.lessons.actions import BUTTON_LABELS
+from tools.lessons.actions import BY_VERB
 from tools.lessons.conditions import queue_alias
 from tools.lessons.parser import Lesson, LessonStep
 from tools.lessons.player import StepPlayer, StepStatus, use_venv_python
@@ -129,7 +129,7 @@ class LessonController:
     def pass_request_to_step(self, request: Request) -> Request:
         """Pass a request to the current step, and return it with the options that the step adds."""
         with self._player_lock:
-            if self._player and str(request.get("do")) in BUTTON_LABELS:
+            if self._player and request.get("do") in BY_VERB.values():
                 return self._player.handle_action_button(request)
         return request
 

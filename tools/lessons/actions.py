@@ -6,7 +6,8 @@ as the request that the matching button sends (see tools/board/actions.py).
 
 import re
 import shlex
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
 from typing import Any, TypedDict, cast
 
 from ecomarket import CONSUMERS
@@ -28,7 +29,7 @@ class Action(TypedDict, total=False):
 
     `do` is always present, and determines which of the other keys apply."""
 
-    do: str  # a value of VERBS, or "type" or "interrupt" for an action in a terminal
+    do: str  # a key of KINDS
     command: str  # what to type
     act: str  # what to do to the broker
     consumer: str
@@ -45,32 +46,6 @@ class Action(TypedDict, total=False):
     key: str
 
 
-VERBS = {
-    "publicar": "publish",
-    "simular": "fail",
-    "arrancar": "start",
-    "parar": "stop",
-    "matar": "kill",
-    "frenar": "slow",
-    "acelerar": "fast",
-    "cortar": "cut",
-    "reenviar": "replay",
-    "descartar": "discard",
-    "reiniciar": "broker",
-    "ritmo": "rate",
-    "suscribir": "subscribe",
-    "enviar": "send",
-    "registrar": "register",
-}
-BUTTON_LABELS = {do: verb.capitalize() for verb, do in VERBS.items()} | {"fail": "Simular fallo"}
-CONSUMER_ACTIONS = {"start", "stop", "kill", "slow", "fast", "cut"}
-DEFAULTS: dict[str, Action] = {
-    "publish": {"count": 1, "level": 3},
-    "broker": {"act": "restart"},
-    "rate": {"rate": 0},
-    "register": {"nombre": "Ana"},
-    "fail": {"count": 1, "mode": "transient", "consumer": "all"},
-}
 INTEGER_OPTIONS = {"cuántos": "count", "nivel": "level", "veces": "times", "prefetch": "prefetch"}
 # What the board and the scripts accept. The minimum is 1.
 MAXIMA = {"count": 100_000, "level": 3, "times": 1000, "prefetch": 10_000}
@@ -81,18 +56,6 @@ ROUTING_KEY = re.compile(r"[\w.*#-]{1,100}")
 SUBSCRIBER_NAME = re.compile(r"[^\W_]{1,30}")
 BROKER_ACTS = {"matar broker": "kill", "arrancar broker": "start"}
 MAX_LENGTH = 1000  # of an action, in characters
-PUBLISHING_ACTIONS = {"publish", "fail", "rate", "send", "register", "type"}
-ACTIONS_BY_OPTION = {  # the actions on which each option has an effect
-    "count": {"publish", "fail"},
-    "level": {"publish"},
-    "mode": {"fail"},
-    "times": {"fail", "rate"},
-    "consumer": {"fail", "rate", *CONSUMER_ACTIONS},
-    "pace": {"start"},
-    "prefetch": {"start"},
-    "nombre": {"publish", "register"},
-    "rate": {"rate"},
-}
 BROKER_LABELS = {
     "restart": "Reiniciar el broker",
     "kill": "Matar el broker",
@@ -118,6 +81,134 @@ FIELD_LABELS = {
 }
 
 
+# ---------------------------------------------------------------- the kinds of action
+
+
+@dataclass(frozen=True)
+class ActionKind:
+    """All that lessons know of one kind of action. CONTRIBUTING.md says how to add one."""
+
+    verb: str  # It begins the action in a lesson file. "" for an action in a terminal.
+    # The label of the lesson's button: a template with the action's keys, or a function.
+    label: str | Callable[[Action], str] = ""
+    board_button: str = ""  # The button of the free board that does the same, if there is one.
+    instruction: str | Callable[[Action], str] = ""  # By default, it asks to press the button.
+    options: tuple[str, ...] = ()  # The keys that the words after the verb may set.
+    defaults: Action = field(default_factory=lambda: Action())
+    # It reads those words itself. Raises LessonSyntaxError.
+    parse_words: Callable[[list[str], str], Action] | None = None
+    needs_consumer: bool = False
+    publishes: bool = False  # A condition such as `3 eventos` counts its messages.
+
+
+def _for_consumer(verb: str, *options: str) -> ActionKind:
+    button = verb.capitalize()
+    return ActionKind(
+        verb, f"{button} {{consumer}}", button, options=("consumer", *options), needs_consumer=True
+    )
+
+
+def _label_publish(action: Action) -> str:
+    return "Publicar un evento" if action["count"] == 1 else f"Publicar {action['count']} eventos"
+
+
+def _label_failure(action: Action) -> str:
+    count = action["count"]
+    times = action.get("times", 1)
+    failure = FAILURE_DESCRIPTIONS[action["mode"]].format(
+        times="una vez" if times == 1 else f"{times} veces"
+    )
+    return f"Publicar {'un' if count == 1 else f'{count} veces un'} evento {failure}"
+
+
+def _format_rate(action: Action) -> str:
+    return f"{action['rate']:g}".replace(".", ",")
+
+
+def _label_rate(action: Action) -> str:
+    return f"Publicar {_format_rate(action)} por segundo" if action["rate"] else "Dejar de publicar"
+
+
+def _parse_subscriber(words: list[str], text: str) -> Action:
+    """Parse `NAME` or `NAME TYPE=KEY`."""
+    if not words or not SUBSCRIBER_NAME.fullmatch(words[0]) or find_known_word(words[0], CONSUMERS):
+        raise LessonSyntaxError(
+            f"en {quote(text)} falta un nombre que no sea el de un consumidor del kit"
+        )
+    subscriber, *binding = words
+    action = _parse_routing_key(binding, text) if binding else Action()
+    action["subscriber"] = subscriber
+    return action
+
+
+def _parse_routing_key(words: list[str], text: str) -> Action:
+    """Parse `TYPE=KEY`."""
+    name, _, key = " ".join(words).partition("=")
+    if normalize(name) not in EXCHANGE_TYPES or not ROUTING_KEY.fullmatch(key):
+        raise LessonSyntaxError(
+            f"en {quote(text)} falta una clave, como direct=pago o topic=pago.*"
+        )
+    return {"type": normalize(name), "key": key}
+
+
+KINDS = {  # by Action.do
+    "publish": ActionKind(
+        "publicar",
+        _label_publish,
+        "Publicar",
+        options=("count", "level", "nombre"),
+        defaults={"count": 1, "level": 3},
+        publishes=True,
+    ),
+    "fail": ActionKind(
+        "simular",
+        _label_failure,
+        "Simular fallo",
+        options=("count", "mode", "times", "consumer"),
+        defaults={"count": 1, "mode": "transient", "consumer": "all"},
+        publishes=True,
+    ),
+    "start": _for_consumer("arrancar", "pace", "prefetch"),
+    "stop": _for_consumer("parar"),
+    "kill": _for_consumer("matar"),
+    "slow": _for_consumer("frenar"),
+    "fast": _for_consumer("acelerar"),
+    "cut": _for_consumer("cortar"),
+    "replay": ActionKind("reenviar", "Reenviar los mensajes fallidos", "Reenviar"),
+    "discard": ActionKind("descartar", "Descartar los mensajes fallidos", "Descartar"),
+    "broker": ActionKind(
+        "reiniciar", lambda action: BROKER_LABELS[action["act"]], defaults={"act": "restart"}
+    ),
+    "rate": ActionKind(
+        "ritmo",
+        _label_rate,
+        instruction=lambda action: f"Lleva el ritmo a {_format_rate(action)}.",
+        options=("rate", "times", "consumer"),
+        defaults={"rate": 0},
+        publishes=True,
+    ),
+    "subscribe": ActionKind("suscribir", "Arrancar {subscriber}", parse_words=_parse_subscriber),
+    "send": ActionKind(
+        "enviar", "Publicar con la clave {key}", parse_words=_parse_routing_key, publishes=True
+    ),
+    "register": ActionKind(
+        "registrar",
+        "Registrar a {nombre}",
+        options=("nombre",),
+        defaults={"nombre": "Ana"},
+        publishes=True,
+    ),
+    "type": ActionKind(
+        "", instruction="Escribe esto en otra terminal, en la carpeta del kit:", publishes=True
+    ),
+    "interrupt": ActionKind("", instruction="Detén con Ctrl-C el consumidor de la terminal."),
+}
+BY_VERB = {kind.verb: do for do, kind in KINDS.items() if kind.verb}
+
+
+# ---------------------------------------------------------------- reading a lesson file
+
+
 def parse(text: str, warn: WarningCallback) -> Action:
     """Parse an action of a lesson file. Raises LessonSyntaxError."""
     if text.startswith("$"):
@@ -132,16 +223,17 @@ def parse(text: str, warn: WarningCallback) -> Action:
         verb, *words = shlex.split(text)
     except ValueError:  # the text is empty, or has an unclosed quote
         raise unrecognized_text_error(text) from None
-    do = VERBS.get(normalize(verb))
+    do = BY_VERB.get(normalize(verb))
     if not do:
         raise unrecognized_text_error(verb)
-    if do in ("subscribe", "send"):
-        return _parse_routing_action(do, words, text)
-    action: dict[str, object] = {"do": do, **DEFAULTS.get(do, {})}
+    kind = KINDS[do]
+    action: dict[str, object] = {"do": do, **kind.defaults}
+    if kind.parse_words:
+        return cast(Action, action | kind.parse_words(words, text))
     written: dict[str, str] = {}  # the word that has set each key
     for word in words:
         key, value = _parse_option(do, word, warn)
-        if do not in ACTIONS_BY_OPTION[key]:
+        if key not in kind.options:
             warn(describe_ignored(word, f"no se puede usar con «{verb}»"))
             continue
         if key in written:
@@ -150,16 +242,16 @@ def parse(text: str, warn: WarningCallback) -> Action:
         action[key] = value
     if "consumer" not in action:
         no_consumer = f"en {quote(text)} falta el consumidor: {', '.join(CONSUMERS)}"
-        if do in CONSUMER_ACTIONS:
+        if kind.needs_consumer:
             raise LessonSyntaxError(no_consumer)
-        if do == "rate" and "times" in action:
+        if "times" in action:
             warn(no_consumer)
-    if do == "fail" and "times" in action and action["mode"] != "flaky":
+    if "times" in action and action.get("mode", "flaky") != "flaky":
         warn(describe_ignored("veces", "solo se puede usar con «flaky»"))
         del action["times"]
     if action.get("mode") == "unroutable" and "consumer" in written:
         warn(describe_ignored(written["consumer"], "no se puede usar con «unroutable»"))
-    if do == "rate" and "consumer" in action and not ("times" in action and action["rate"]):
+    if "rate" in action and "consumer" in action and not ("times" in action and action["rate"]):
         warn(describe_ignored(written["consumer"], "necesita «veces» y un ritmo mayor que 0"))
     return cast(Action, action)
 
@@ -167,34 +259,6 @@ def parse(text: str, warn: WarningCallback) -> Action:
 def find_consumer(word: str) -> str:
     """Return the consumer of the kit that the word names, or "" if there is none."""
     return find_known_word(normalize(word).removesuffix("_queue"), CONSUMERS)
-
-
-def _parse_routing_action(do: str, words: list[str], text: str) -> Action:
-    """Parse `suscribir NAME`, `suscribir NAME TYPE=KEY` or `enviar TYPE=KEY`.
-
-    Raises LessonSyntaxError.
-    """
-    action: Action = {"do": do}
-    if do == "subscribe":
-        if (
-            not words
-            or not SUBSCRIBER_NAME.fullmatch(words[0])
-            or find_known_word(words[0], CONSUMERS)
-        ):
-            raise LessonSyntaxError(
-                f"en {quote(text)} falta un nombre que no sea el de un consumidor del kit"
-            )
-        action["subscriber"], *words = words
-        if not words:
-            return action
-    name, _, key = " ".join(words).partition("=")
-    if normalize(name) not in EXCHANGE_TYPES or not ROUTING_KEY.fullmatch(key):
-        raise LessonSyntaxError(
-            f"en {quote(text)} falta una clave, como direct=pago o topic=pago.*"
-        )
-    action["type"] = normalize(name)
-    action["key"] = key
-    return action
 
 
 def _parse_option(do: str, word: str, warn: WarningCallback) -> tuple[str, object]:
@@ -215,7 +279,7 @@ def _parse_option(do: str, word: str, warn: WarningCallback) -> tuple[str, objec
         return "mode", mode
     if pace := find_known_word(word, PACES):
         return "pace", PACES[pace]
-    if do == "rate" and RATE.fullmatch(word):
+    if "rate" in KINDS[do].options and RATE.fullmatch(word):
         rate = float(word.replace(",", "."))
         if rate not in RATES:
             warn(f"el ritmo {quote(word)} no es posible: va de 0 a {RATES[-1]:g}, en pasos de 0.5")
@@ -223,46 +287,26 @@ def _parse_option(do: str, word: str, warn: WarningCallback) -> tuple[str, objec
     raise unrecognized_text_error(word)
 
 
+# ---------------------------------------------------------------- words for the panel
+
+
 def button_label(action: Action) -> str:
     """Return the label of the button that performs the action, or "" if it needs a terminal."""
-    do = action["do"]
-    count = action.get("count", 1)
-    if do == "publish":
-        return "Publicar un evento" if count == 1 else f"Publicar {count} eventos"
-    if do == "fail":
-        times = action.get("times", 1)
-        failure = FAILURE_DESCRIPTIONS[action["mode"]].format(
-            times="una vez" if times == 1 else f"{times} veces"
-        )
-        return f"Publicar {'un' if count == 1 else f'{count} veces un'} evento {failure}"
-    if do == "rate":
-        rate = f"{action['rate']:g}".replace(".", ",")
-        return f"Publicar {rate} por segundo" if action["rate"] else "Dejar de publicar"
-    if do == "broker":
-        return BROKER_LABELS[action["act"]]
-    if do == "subscribe":
-        return f"Arrancar {action['subscriber']}"
-    if do == "send":
-        return f"Publicar con la clave {action['key']}"
-    if do == "register":
-        return f"Registrar a {action['nombre']}"
-    if do in CONSUMER_ACTIONS:
-        return f"{BUTTON_LABELS[do]} {action['consumer']}"
-    return f"{BUTTON_LABELS[do]} los mensajes fallidos" if do in BUTTON_LABELS else ""
+    return _fill_in(KINDS[action["do"]].label, action)
 
 
 def format_instruction(action: Action) -> str:
     """Return the sentence that asks the user to perform the action."""
-    do = action["do"]
-    if do == "type":
-        return "Escribe esto en otra terminal, en la carpeta del kit:"
-    if do == "interrupt":
-        return "Detén con Ctrl-C el consumidor de la terminal."
-    if do == "rate":
-        return f"Lleva el ritmo a {action['rate']:g}".replace(".", ",") + "."
-    if do in ("broker", "subscribe", "send", "register"):
-        return f"Pulsa «{button_label(action)}»."
-    return f"Pulsa {_describe_button(do, action.get('consumer'))}."
+    kind = KINDS[action["do"]]
+    if kind.instruction:
+        return _fill_in(kind.instruction, action)
+    if kind.board_button:
+        return f"Pulsa {_describe_button(kind, action.get('consumer'))}."
+    return f"Pulsa «{button_label(action)}»."
+
+
+def _fill_in(text: str | Callable[[Action], str], action: Action) -> str:
+    return text(action) if callable(text) else text.format_map(action)
 
 
 def describe_request_mismatch(request: Mapping[str, Any], expected: Action) -> str:
@@ -276,18 +320,20 @@ def describe_request_mismatch(request: Mapping[str, Any], expected: Action) -> s
     if (
         do != expected["do"]
         or request.get("act") != expected.get("act")
-        or (do in CONSUMER_ACTIONS and consumer != expected["consumer"])
+        or (KINDS[do].needs_consumer and consumer != expected["consumer"])
     ):
-        button = "otro botón del broker" if do == "broker" else _describe_button(do, consumer)
+        button = (
+            "otro botón del broker" if do == "broker" else _describe_button(KINDS[do], consumer)
+        )
         return (
             f"Has pulsado {button}, pero este paso pide otra cosa. Si ya no puedes terminarlo,"
             " pulsa «Repetir»."
         )
     if consumer != expected.get("consumer"):
         return describe_wrong_consumer(str(consumer), expected.get("consumer", "all"))
-    for name, field in FIELD_LABELS.items():
+    for name, label in FIELD_LABELS.items():
         if request.get(name) != expected.get(name):
-            return f"Has cambiado «{field}». Hazlo otra vez con el botón de la lección."
+            return f"Has cambiado «{label}». Hazlo otra vez con el botón de la lección."
     return ""
 
 
@@ -297,8 +343,6 @@ def describe_wrong_consumer(actual: str, expected: str) -> str:
     return f"Lo has publicado para {'todos' if actual == 'all' else actual}; repítelo {target}."
 
 
-def _describe_button(do: str, consumer: str | None) -> str:
-    label = f"«{BUTTON_LABELS[do]}»"
-    if do in CONSUMER_ACTIONS:
-        return f"{label} de {consumer}"
-    return f"{label} del broker" if do == "broker" else label
+def _describe_button(kind: ActionKind, consumer: str | None) -> str:
+    label = f"«{kind.board_button or kind.verb.capitalize()}»"
+    return f"{label} de {consumer}" if kind.needs_consumer else label

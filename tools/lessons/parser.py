@@ -435,7 +435,7 @@ def _parse_tasks(value: MultilineValue, queues: conditions.QueueAliasRegistry) -
             if "subscriber" in action:
                 queues.add(action["subscriber"])
             until = conditions.parse(until_text, queues, line.add_warning) if until_text else None
-            if until and until.published and action["do"] not in actions.PUBLISHING_ACTIONS:
+            if until and until.published and not actions.KINDS[action["do"]].publishes:
                 line.add_warning(
                     "sin estados como «email: ack», «eventos» cuenta los que se publican,"
                     " y esta acción no publica"

@@ -308,7 +308,7 @@ class StepPlayer:
         self._is_restarting = False
         self._observer.reset_for_new_task()
         if task := self.current_task:
-            if task.action["do"] in actions.PUBLISHING_ACTIONS:
+            if actions.KINDS[task.action["do"]].publishes:
                 self._observer.published.clear()  # What an earlier task published is not its work.
             self._starts.update(
                 name for name in CONSUMERS if _may_start_consumer(task.action, name)
@@ -473,5 +473,5 @@ def _may_start_consumer(action: Action, consumer: str) -> bool:
 def _may_start_or_stop_consumer(action: Action, consumer: str) -> bool:
     return _may_start_consumer(action, consumer) or (
         action.get("consumer") in (consumer, "all")
-        and (action["do"] in actions.CONSUMER_ACTIONS or action.get("mode") == "crash")
+        and (actions.KINDS[action["do"]].needs_consumer or action.get("mode") == "crash")
     )
