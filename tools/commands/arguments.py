@@ -12,6 +12,7 @@ from typing import Any, NamedTuple, NoReturn
 
 from terminal import cli
 from terminal.config import ROOT
+from tools import VERSION
 from tools.classroom.roster import MAX_STUDENTS
 
 BENCH_PARTS = (
@@ -362,6 +363,12 @@ def build_parser() -> KitArgumentParser:
         allow_abbrev=False,
     )
     kit.set_defaults(yes=False)
+    kit.add_argument(
+        "--version",
+        action="version",
+        version=f"rabbitmq-en-clase {VERSION}",
+        help="dice la versión del kit",
+    )
     commands = kit.add_subparsers(
         dest="command",
         required=True,

@@ -15,9 +15,8 @@ from pathlib import Path
 
 from terminal import cli, console
 from terminal.config import ROOT, ConfigError, KitError
+from tools import VERSION
 
-# That of pyproject.toml, which an installed kit does not have. A test compares the two.
-VERSION = "12.0"
 COMMON = ROOT / "common"
 SERVICE_TEMPLATE_FOLDER = ROOT / "tools" / "templates" / "service"
 # The kit's pages are not copied, so the comments lose what cites them.

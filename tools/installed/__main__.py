@@ -30,7 +30,6 @@ NAME = "rabbitmq-en-clase"
 MORE_HELP = (
     f"«{NAME} init» copia el kit a una carpeta tuya. Los comandos de arriba se ejecutan en"
     " la carpeta del kit que esté aquí o más arriba; si no hay ninguna, antes la crean."
-    " --version dice la versión."
 )
 
 
