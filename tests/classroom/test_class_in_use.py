@@ -71,6 +71,17 @@ def test_a_full_queue_of_a_student_refuses_new_messages_and_keeps_the_confirmed(
         assert [own.basic_get(queue, auto_ack=True)[2] for _ in confirmed] == confirmed
 
 
+def test_show_says_that_a_class_drops_its_oldest_messages_until_up_has_run(teacher, students):
+    def is_warned() -> bool:
+        return "borra sus mensajes más antiguos" in succeeded(classroom(teacher, "show")).stdout
+
+    assert not is_warned()
+    limit_as_an_earlier_release(teacher.node.management, "ana-gil")
+    assert is_warned()
+    up(teacher)
+    assert not is_warned()
+
+
 @on_both_versions
 def test_a_students_own_length_limit_drops_the_oldest_only_if_the_queue_asks_for_it(students):
     with channel(students["ana-gil"]) as own:

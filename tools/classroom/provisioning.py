@@ -80,20 +80,23 @@ def create_classroom(
         classroom, _find_vhosts_near_queue_limit(administrator)
     )
     administrator.request("POST", "definitions", definitions)
-    _delete_policies_that_drop_messages(administrator, classroom)
+    for path in find_policies_that_drop_messages(administrator, classroom):
+        administrator.request("DELETE", path)
     target.open_to_students(administrator)
     store.save_credentials_sheet(render_credentials_sheet(classroom, listed))
     store.save(classroom)
 
 
-def _delete_policies_that_drop_messages(administrator: AdminClient, classroom: Classroom) -> None:
-    """Delete the policy that a killed deletion leaves, and a size limit without an overflow.
+def find_policies_that_drop_messages(administrator: AdminClient, classroom: Classroom) -> list[str]:
+    """Return the API's paths of a killed deletion's policy, and of size limits without an overflow.
 
     A class that an earlier release created has that limit as an operator policy."""
-    for kind, name in ("policies", POLICY_NAME), ("operator-policies", SIZE_POLICY):
-        for policy in administrator.request("GET", kind):
-            if policy["name"] == name and policy["vhost"] in classroom.vhosts:
-                administrator.request("DELETE", f"{kind}/{segment(policy['vhost'])}/{name}")
+    return [
+        f"{kind}/{segment(policy['vhost'])}/{name}"
+        for kind, name in (("policies", POLICY_NAME), ("operator-policies", SIZE_POLICY))
+        for policy in administrator.request("GET", kind)
+        if policy["name"] == name and policy["vhost"] in classroom.vhosts
+    ]
 
 
 def find_classroom_resources(

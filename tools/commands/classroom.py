@@ -178,13 +178,18 @@ def run_show(url: str | None = None, management_url: str | None = None) -> int:
         return cli.EXIT_OK
     settings = _load_settings(url, management_url)
     target = access.require_running_broker(classroom, settings)
-    students = status.fetch_student_statuses(
-        _create_admin_client(target, settings), classroom.students
-    )
+    administrator = _create_admin_client(target, settings)
+    students = status.fetch_student_statuses(administrator, classroom.students)
     if console.is_json_mode():
         console.print_json(*map(asdict, students))
     else:
         _print_status_table(students, distinct_names(classroom.students, MAX_NAME_COLUMNS))
+    if provisioning.find_policies_that_drop_messages(administrator, classroom):
+        console.print_line(
+            "En esta clase, una cola llena todavía borra sus mensajes más antiguos. Para que"
+            " rechace los nuevos y no pierda ninguno: python kit.py classroom up.",
+            "warn",
+        )
     if target.broker.is_managed:
         warn_if_classroom_closed(*BrokerUrl(classroom.address).address)
     return cli.EXIT_OK
