@@ -84,7 +84,7 @@ def main(argv=None):
         #   connect      open_connection() in common/connection.py
         #   backoff      backoff_s() in common/connection.py
         #   ack          _ack() in common/consuming/batch.py
-        #   retry copy   _publish_next_batch() in common/publishing/confirms.py
+        #   retry copy   publish() in common/consuming/copies.py
         for delivery in consumer.basic_consume(
                 QUEUE, prefetch_count=options.prefetch):
             try:
