@@ -10,7 +10,7 @@ import pika
 import pytest
 from pika.adapters import thread_safe_connection
 
-from common import connection
+from common import ConfirmedChannel, connection
 from tests.support.pages import blocks, read
 from tests.support.paths import ROOT
 from tools.system.ports import free_port
@@ -19,7 +19,8 @@ CONNECT = "open_connection", "common/connection.py"
 BACKOFF = "backoff_s", "common/connection.py"
 ACK = "_ack", "common/consuming/batch.py"
 PUBLISH = "_publish_next_batch", "common/publishing/confirms.py"
-PLACES = {CONNECT, BACKOFF, ACK, PUBLISH}
+COPY = "publish", "common/consuming/copies.py"
+PLACES = {CONNECT, BACKOFF, ACK, PUBLISH, COPY}
 PAGE = read(ROOT / "docs" / "estudiantes" / "recorrido.md")
 QUOTATION = re.compile(r"`(\w+)`, en\s+\[([\w/.]+)\]\([^)]*\):\n\n```python\n(.*?)```", re.DOTALL)
 
@@ -37,10 +38,10 @@ def source_of(function: str, file: str) -> str:
 @pytest.mark.parametrize(
     "script, places",
     [
-        ("email_consumer_simple.py", PLACES),
-        ("loyalty_consumer_simple.py", PLACES),
-        ("analytics_consumer.py", PLACES),
-        ("events_publisher_levels.py", PLACES - {ACK}),
+        ("email_consumer_simple.py", PLACES - {PUBLISH}),
+        ("loyalty_consumer_simple.py", PLACES - {PUBLISH}),
+        ("analytics_consumer.py", PLACES - {PUBLISH}),
+        ("events_publisher_levels.py", PLACES - {ACK, COPY}),
     ],
 )
 def test_a_script_names_the_function_and_the_file_of_each_place(script, places):
@@ -85,11 +86,12 @@ def test_an_event_that_is_retried_reaches_pika_in_the_named_places_alone(kit, ca
     connects = callers_of(pika.Connection, "__init__")
     acks = callers_of(thread_safe_connection.Channel, "basic_ack")
     publishes = callers_of(pika.channel.Channel, "basic_publish")
+    copies = callers_of(ConfirmedChannel, "basic_publish")
     kit.call_ok("simulate_fail_publisher.py", "--mode", "flaky", "--consumer", "loyalty")
     publishes.clear()
     result = kit.call_ok("loyalty_consumer_simple.py", "--limit", "2")
     assert "intento 2" in result.stdout
-    assert (connects, acks, publishes) == ({CONNECT}, {ACK}, {PUBLISH})
+    assert (connects, acks, publishes, copies) == ({CONNECT}, {ACK}, {PUBLISH}, {COPY})
 
 
 def test_the_publisher_without_a_broker_gets_its_pauses_from_the_named_place(kit, callers_of):
