@@ -45,7 +45,7 @@ class FatalError(Exception):
 class Stopped(FatalError):
     """A stop was requested while the ledger waited for its lock, or a person left the debugger.
 
-    The `with` block of a Subscriber catches this, so the Subscriber ends without an error.
+    A Subscriber's `with` block catches this, and ends without an error.
     """
 
     exit_code = 0

@@ -30,10 +30,9 @@ class Ledger(Protocol):
         """Return whether the event is done."""
 
     def commit(self) -> object:
-        """Write to disk everything that was done since the last commit.
+        """Write to disk everything done since the last commit.
 
-        What it returns is ignored.
-        """
+        What it returns is ignored."""
 
 
 class State(Enum):

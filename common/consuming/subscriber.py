@@ -176,16 +176,14 @@ class Subscriber:
     ) -> None:
         """Handle each event of a queue until Ctrl-C, SIGTERM or stop(), and then close.
 
-        An event whose handler returns is acked. If the handler raises an error, the event is
-        retried after each of settings.retry_delays, and then becomes a dead letter. After a
-        PermanentError it becomes a dead letter at once.
+        An event is acked if its handler returns, and goes to retry() if the handler raises.
 
         Args:
             queue: The name of the queue.
             handler: With a ledger it is called as handler(event, database), through once(). Without
                 one it is called as handler(event). What it returns goes to the log.
             before: before(event) is called first, outside the transaction. See once().
-            prefetch_count: The most events that the broker sends before it gets their acks.
+            prefetch_count: As in basic_consume().
 
         Raises:
             The errors of basic_consume(), and a FatalError that the handler raises.
@@ -209,8 +207,8 @@ class Subscriber:
 
         Settle each delivery with basic_ack(), retry() or dead_letter() before you take the next
         one. The loop ends after stop(), at the limit, or after idle_timeout. In the last two cases,
-        it first waits until the copies of the failed events are confirmed. Use it inside the `with`
-        block of the Subscriber.
+        it first waits for the confirms of the failed events' copies. Use it inside the Subscriber's
+        `with` block.
 
         Args:
             queue: The name of the queue.
@@ -509,7 +507,7 @@ class Subscriber:
     def dead_letter(self, delivery: Delivery, error: Exception) -> None:
         """Say that the event has failed for good: its copy goes to the dead letter queue at once.
 
-        Otherwise it works like retry(). It takes the same delivery and error, and raises the same.
+        Otherwise it works like retry(), with the same delivery and error.
         """
         self._stop_if_debugger_quit(error)
         if isinstance(error, FatalError):
@@ -675,8 +673,7 @@ class Subscriber:
         """Log what has become of these deliveries. It is called after their acks are sent.
 
         If the channel was lost first, it gets only the deliveries that are done, and not those
-        that failed. The broker then delivers both kinds again. A retry that fails as the attempt
-        before it did is logged without a traceback.
+        that failed. The broker then delivers both kinds again.
         """
         for delivery in deliveries:
             level = logging.WARNING if delivery.error else logging.INFO

@@ -67,8 +67,8 @@ class SharedFile:
     def execute(self, sql: str, *values: object) -> sqlite3.Cursor:
         """Run `sql`, one of the ledger's own statements, with these values, and return its cursor.
 
-        It waits for as long as another process has the lock, and raises Stopped if a stop is
-        requested meanwhile. Any other failure raises FatalError, because the event is not to blame.
+        It waits while another process has the lock, and raises Stopped if a stop is requested
+        meanwhile. Any other failure raises FatalError, because the event is not to blame.
         """
         try:
             return self.db.execute(sql, values)
@@ -170,10 +170,10 @@ class SQLiteLedger(SharedFile, ABC):
 
     @abstractmethod
     def note(self, event: Any) -> bool:
-        """Write the row which says that the event is done, and return True.
+        """Record the event as done and return True, or return False if it is done already.
 
-        Return False instead if the event is done already. Write with execute(), and do not commit.
-        If this raises, once() undoes the event and raises the same error.
+        Write with execute(), and do not commit. If this raises, once() undoes the event and raises
+        the same error.
         """
 
     @abstractmethod
@@ -181,10 +181,10 @@ class SQLiteLedger(SharedFile, ABC):
         """Return whether the event is done already, without writing anything."""
 
     def once(self, event: Any, handler: Callable[[Any, sqlite3.Connection], Any]) -> Any:
-        """Call handler(event, db) and note the event, so that either both happen or neither does.
+        """Call handler(event, db) and note the event: both happen, or neither.
 
-        Returns what the handler returns. For a duplicate, it returns None and does not call the
-        handler. Nothing is on disk until commit().
+        Returns what the handler returns, or None for a duplicate, without calling the handler.
+        Nothing is on disk until commit().
 
         If the handler raises, its event is undone and the error is raised again; the other events
         of the batch stay. Raises FatalError if the transaction of the whole batch is lost.

@@ -160,14 +160,12 @@ class OutboxSender:
     def stop(self, *_: object) -> None:
         """Ask the sender to end after the batch under way, and return at once.
 
-        A new sender sends the rows that are left. Any thread may call this. It ignores its
-        arguments, so that it can be a signal handler.
+        A new sender sends the remaining rows. Any thread or signal handler may call this.
         """
         self._stopped_at = min(self._stopped_at, time.monotonic())
 
     def wake(self) -> None:
-        """Make an idle sender read the table now. Any thread may call this, usually after it has
-        committed a row.
+        """Make an idle sender read the table now, usually after a commit. Any thread may call this.
 
         It is optional, and only shortens the delay: an idle sender reads the table every 0.2 s. If
         it has just sent several rows together and none were left, it first waits 0.05 s, to batch

@@ -76,10 +76,10 @@ class ConfirmedChannel:
             for message, answer in channel.answers(0):
                 print(message.id, answer)
 
-    The channel opens a connection of its own at the first message. If that is lost, it opens
+    The channel opens its own connection at the first message. If that is lost, it opens
     another and sends the unconfirmed messages again, so a message may arrive twice. Several threads
-    may share a channel. The end of the `with` block calls close(). An error of your own `declare`
-    or `outbox` is raised unchanged, by the method that was sending or waiting.
+    may share a channel. An error of your own `declare` or `outbox` is raised unchanged, by the
+    method that was sending or waiting.
 
     Attributes:
         window: A good limit for the number of messages without an answer.
@@ -109,8 +109,7 @@ class ConfirmedChannel:
             settings: Where the broker is, and which exchange and queues to declare.
             timeout_s: How long to wait for an answer before giving up, however slow the link is.
                 Without it, the channel gives up after 10 s in which no message has moved.
-            outbox: An object whose write(messages, confirmed) stores each message, as (id, body),
-                before it is sent, and removes the ids that are confirmed.
+            outbox: An Outbox, which stores each message from before it is sent until its confirm.
             declare: It is called with pika's channel on each new connection. The default declares
                 the exchange and settings.queues, because a confirm covers only queues that exist.
             give_up: It is called during each wait, and ends the wait by returning True. It
@@ -198,8 +197,7 @@ class ConfirmedChannel:
             **properties: Other arguments of pika.BasicProperties, such as content_type or headers.
 
         Raises:
-            NotConfirmed: No queue takes the message, or no confirm came in time. After a timeout
-                the broker may have the message, so publish it again under the same id.
+            NotConfirmed: No queue takes the message, or no confirm came in time.
             MessageRefused: The message is too large, or one of its properties is wrong.
             BrokerRefuses: The login, a permission or a declaration is wrong.
             TypeError: A property does not exist. pika also raises for a value that it cannot send.
@@ -360,20 +358,15 @@ class ConfirmedChannel:
         Args:
             most_unanswered: The iteration ends when at most so many messages are left without an
                 answer. With 0, it sends the last batch and waits for every answer.
-            timeout_s: The iteration also ends after so long. The messages that are left go on
-                waiting for their answers.
+            timeout_s: The iteration also ends after so long. The remaining messages keep waiting.
             in_order: If true, an answer is held back until the earlier messages have theirs.
 
         Yields:
-            Pairs of a Message and its answer, which is one of these:
-            ACK: Every queue that the message was routed to has it.
-            NACK: A queue cannot take it now. publish_again() repeats it.
-            RETURN: No queue is there to take it.
-            TIMEOUT: The channel has given up waiting. The broker may or may not have the message.
+            Pairs of a Message and its answer: ACK, NACK, RETURN or TIMEOUT. After a NACK,
+            publish_again() repeats the message.
 
         Raises:
-            MessageRefused: A message is too large, or one of its properties is wrong.
-            BrokerRefuses: The login, a permission or a declaration is wrong.
+            MessageRefused, BrokerRefuses: As for publish().
 
         After either error nothing is sent again, and the messages that were waiting have the answer
         TIMEOUT.
