@@ -8,7 +8,7 @@ import pytest
 from tests.support.written_wire import WrittenWire
 from tools.trace.entries import GONE, LOST, SURVIVED, UNKNOWN
 from tools.trace.topology import BrokerQueue, Topology
-from tools.wire.events import BrokerBack, BrokerGone, Message, TopologyChanged
+from tools.wire.events import BrokerBack, BrokerGone, Message, Published, TopologyChanged
 
 SEEDS = 400
 
@@ -105,7 +105,33 @@ def test_what_has_expired_while_the_broker_was_down_is_not_still_there():
     publish(wire, "b", 2)
     restart(wire)
     count_until_certain(wire, 1)
-    assert fates(wire) == {"a": GONE, "b": SURVIVED}
+    assert (fates(wire), restart_counts(wire)) == ({"a": GONE, "b": SURVIVED}, (2, 1))
+
+
+@pytest.mark.parametrize("outage_s, fate", [(1, LOST), (60, UNKNOWN)])
+def test_a_transient_message_of_a_retry_queue_is_not_moved_on_after_a_restart(outage_s, fate):
+    arguments = {
+        "x-message-ttl": 30_000,
+        "x-dead-letter-exchange": "",
+        "x-dead-letter-routing-key": "r",
+    }
+    wire = WrittenWire(Topology([BrokerQueue("q", arguments, "classic"), BrokerQueue("r")]))
+    publish(wire, "a", 1)
+    wire.at += outage_s
+    restart(wire)
+    count_until_certain(wire, 0, r=0)
+    assert fates(wire) == {"a": fate} and wire.steps[-1].place == "queue:q"
+
+
+@pytest.mark.parametrize("after, fate", [(1, UNKNOWN), (0, LOST)])
+def test_a_count_that_has_overtaken_a_publish_does_not_count_it_twice(after, fate):
+    wire = wire_with()
+    publisher, sent_at = wire.connect("tienda"), wire.at
+    wire.count(q=1)
+    wire.tracker.handle(Published(sent_at, publisher, 1, Message("a", "", "q"), False, 0), wire.at)
+    restart(wire)
+    count_until_certain(wire, after)
+    assert (fates(wire), restart_counts(wire)) == ({"a": fate}, ())
 
 
 @pytest.mark.parametrize("durable", [False, True])

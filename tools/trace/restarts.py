@@ -26,6 +26,7 @@ class _Recovery:
     before: int  # Its messages then, ready and unacked.
     surplus: int  # How many it should have beyond TrackerState.ready, which each count replaces.
     is_watched: bool  # No message has left it unseen.
+    is_exact: bool  # Otherwise `before` is only the least that it had.
     # What the last count gave: the missing messages, and whether there was an unseen consumer.
     last_result: tuple[int, bool] | None = None
     differs_since: float = 0.0  # Since when no count has been as expected.
@@ -59,6 +60,11 @@ class RestartAuditor:
     def is_recovering(self, queue: str) -> bool:
         return queue in self._recoveries
 
+    def may_have_lost(self, copy: MessageCopy) -> bool:
+        """Return whether a restart that is not accounted for yet would have lost the copy."""
+        recovery = self._recoveries.get(copy.queue)
+        return bool(recovery and recovery.is_volatile(copy) and copy.since <= self._stopped_at)
+
     @property
     def awaits_another_count(self) -> bool:
         return any(recovery.last_result for recovery in self._recoveries.values())
@@ -75,13 +81,15 @@ class RestartAuditor:
             )
             # Only the management API counts those deliveries, and its count lags.
             expected = state.ready[name] + (0 if is_watched else queue.unacked)
+            is_exact = not state.has_overtaken_count
             if name in earlier:  # It has stopped again before its count was certain.
                 expected += earlier[name].surplus
                 is_watched &= earlier[name].is_watched
-            before = max(expected, len(self._copies.ready_in_queue(name)))
+                is_exact = earlier[name].is_exact
+            before = max(expected if is_exact else 0, len(self._copies.ready_in_queue(name)))
             if before and state.topology.has_exact_count(name):
                 surplus = before - state.ready[name]
-                self._recoveries[name] = _Recovery(queue, before, surplus, is_watched)
+                self._recoveries[name] = _Recovery(queue, before, surplus, is_watched, is_exact)
         state.restart_counts = dict.fromkeys(self._recoveries, ())
 
     def forget(self, queue: str) -> None:
@@ -125,24 +133,36 @@ class RestartAuditor:
         has_waited = counts.asked_at >= recovery.differs_since + recovery.grace_period_s
         if not (is_repeated and has_waited):
             return
-        del self._recoveries[name]
-        for copy in copies:
-            if missing > 0 and (expiry := departures.build_expiry(state.topology, copy, at)):
-                state.dead_letter_or_drop(copy, expiry, at)
-                missing -= 1
-        copies = self._copies.ready_in_queue(name)
         has_overflowed = any(copy.exceeded_limit for copy in copies)
         recovery.is_watched &= not (state.unseen_consumers[name] or (has_overflowed and missing))
+        is_known = recovery.is_watched and recovery.is_exact and 0 <= missing <= recovery.before
+        if is_known and name in state.restart_counts:
+            state.restart_counts[name] = recovery.before, recovery.before - missing
+        for copy in copies:
+            if missing > 0 and (expiry := self._explain_expiry(copy, recovery, at)):
+                state.dead_letter_or_drop(copy, expiry, at)
+                missing -= 1
+        del self._recoveries[name]
+        copies = self._copies.ready_in_queue(name)
         # A copy that has only just entered may not be counted yet.
         entered = sum(self._stopped_at < copy.since < counts.asked_at - GRACE_S for copy in copies)
         self._report(recovery, missing, counts.ready[name] - entered, at)
+
+    def _explain_expiry(
+        self, copy: MessageCopy, recovery: _Recovery, at: float
+    ) -> QueueDeparture | None:
+        """Return the departure of a missing copy whose time has run out, if it has."""
+        topology = self._state.topology
+        if not self.may_have_lost(copy):
+            return departures.build_expiry(topology, copy, at)
+        # A restart has lost it, but after a cut in the network it is in another queue.
+        expiry = departures.build_expiry(topology, copy, recovery.differs_since)
+        return _explain_doubt(copy) if expiry and expiry.targets != () else None
 
     def _report(self, recovery: _Recovery, missing: int, room: int, at: float) -> None:
         state = self._state
         name = recovery.queue.name
         fates = _decide_fates(self._copies_from_before_the_stop(name), recovery, missing, room)
-        if name in state.restart_counts and recovery.is_watched and 0 <= missing <= recovery.before:
-            state.restart_counts[name] = recovery.before, recovery.before - missing
         self._note_unfollowed_losses(name, missing - list(fates.values()).count(LOST), at)
         for copy, fate in fates.items():
             if fate == SURVIVED:
@@ -150,8 +170,7 @@ class RestartAuditor:
             elif fate == LOST:
                 state.dead_letter_or_drop(copy, _explain_loss(copy, recovery, False), at)
             else:
-                why = sentences.describe_unknown_fate_in_restart(name)
-                state.dead_letter_or_drop(copy, departures.build_unknown_departure(why), at)
+                state.dead_letter_or_drop(copy, _explain_doubt(copy), at)
 
     def _copies_from_before_the_stop(self, queue: str) -> list[MessageCopy]:
         copies = self._copies.ready_in_queue(queue)
@@ -179,11 +198,17 @@ def _decide_fates(
             return UNKNOWN
         if room <= 0 or (room == guaranteed and not is_guaranteed):
             return LOST
-        if missing in (0, volatile) or (is_guaranteed and guaranteed <= room):
+        is_explained = recovery.is_exact and missing in (0, volatile)
+        if is_explained or (is_guaranteed and guaranteed <= room):
             return SURVIVED
         return UNKNOWN
 
     return {copy: fate_of(copy) for copy in copies}
+
+
+def _explain_doubt(copy: MessageCopy) -> QueueDeparture:
+    why = sentences.describe_unknown_fate_in_restart(copy.queue)
+    return departures.build_unknown_departure(why)
 
 
 def _explain_loss(copy: MessageCopy, recovery: _Recovery, is_queue_gone: bool) -> QueueDeparture:

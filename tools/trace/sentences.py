@@ -423,7 +423,7 @@ def describe_loss_in_restart(queue: str) -> str:
 
 
 def describe_unknown_fate_in_restart(queue: str) -> str:
-    return f"El broker ha vuelto, y la cuenta de {queue} no dice si este mensaje sigue en ella."
+    return f"El broker ha vuelto, y la cuenta de {queue} no dice qué ha sido de este mensaje."
 
 
 def describe_queue_deleted(queue: str) -> str:

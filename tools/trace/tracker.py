@@ -95,6 +95,7 @@ class MessageTracker:
         if event_type not in self._deferrable_handlers:
             return
         if not self._deferred and not self._should_defer_event(event):
+            self._note_if_overtaken(event)
             self._deferrable_handlers[event_type](event)
         elif isinstance(event, Published):
             self._deferred.append((event, self._publishing.show_deferred_publish(event)))
@@ -130,6 +131,10 @@ class MessageTracker:
             self.state.rates = self.message_rates()
             if not self._recent_counts:
                 self.inference.untrack_uncertain_messages(at)
+
+    def _note_if_overtaken(self, event: WireEvent) -> None:
+        if isinstance(event, (Published, events.Delivered)) and event.at < self.state.counted_at:
+            self.state.has_overtaken_count = True
 
     # ------------------------------------------------------------ deferred events
 
@@ -173,6 +178,7 @@ class MessageTracker:
             if self._should_defer_event(event) and at <= event.at + TOPOLOGY_TIMEOUT_S:
                 return
             self._deferred.popleft()
+            self._note_if_overtaken(event)
             if isinstance(event, Published):
                 self._publishing.on_published(
                     event, copy, self._queues_that_delivered(event.message)
