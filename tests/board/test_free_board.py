@@ -84,6 +84,8 @@ def test_two_consumers_of_one_queue_show_both_totals_beside_a_students_queues(st
         expect(page.locator("#diagram")).to_have_attribute("data-density", "densest")
         expect(box(page, EMAIL).locator(".outcomes")).to_contain_text(["10", "10"])
         check_layout(page, "two-totals", PROJECTOR)
+        for totals in box(page, EMAIL).locator(".outcomes").all():
+            assert totals.locator("li").first.bounding_box()["x"] >= totals.bounding_box()["x"] - 1
 
 
 def test_the_backlog_of_a_killed_consumer_stays_in_view_when_a_students_program_starts(student):

@@ -192,24 +192,33 @@ def test_the_steps_that_an_earlier_version_found_are_found(tmp_path, text, title
     assert ([step.title for step in lesson.steps], lesson.warnings) == (titles, [])
 
 
-@pytest.mark.parametrize(
-    "above", ["haz = publicar", "pregunta = ¿Y?", "con = email\nhaz = publicar"]
-)
-@pytest.mark.parametrize("key", [" nota", "  Ntoas", "   notass"])
-def test_a_misspelt_key_behind_a_stray_space_is_named_and_read_as_that_key(tmp_path, above, key):
-    lesson = lesson_of(tmp_path, f"[a]\n{above}\n{key} = Secreto.\n    Y más.")
-    [step], [warning] = lesson.steps, lesson.warnings
-    assert step.notes == "Secreto.\nY más." and "Secreto" not in step.question
+@pytest.mark.parametrize("above", ["haz = publicar", "pregunta = ¿Y?", "idea = Sí,\n    claro."])
+@pytest.mark.parametrize("below", ["", "notas = Otra.", "[b]\nidea = Así:\n  cola = declarar()"])
+@pytest.mark.parametrize("key", ["nota", "Ntoas"])
+def test_a_misspelt_note_behind_a_stray_space_is_named_and_kept_private(
+    tmp_path, above, key, below
+):
+    lesson = lesson_of(tmp_path, f"[a]\n{above}\n {key} = Secreto.\n    Y más.\n{below}")
+    step = lesson.steps[0]
+    assert "Secreto.\nY más." in step.notes and "Secreto" not in step.question + step.conclusion
     line = 3 + above.count("\n")
-    assert warning.startswith(f"línea {line}, «{key.strip()}» se lee como la clave «notas»")
+    assert lesson.warnings[0].startswith(f"línea {line}, «{key}» se lee como «notas»")
 
 
-@pytest.mark.parametrize("line", ["    nota = 7", "\tnota = 7", " cola = canal.queue_declare()"])
-def test_a_text_that_resembles_a_key_stays_whole_and_is_named(tmp_path, line):
-    lesson = lesson_of(tmp_path, f"[a]\nidea = Mira:\n{line}\n haz = publicar")
+@pytest.mark.parametrize("key, field", [("idea", "conclusion"), ("notas", "notes")])
+@pytest.mark.parametrize("line", ["  nota = 7", "\tnota = 7", " cola = quorum", " preguntas = 3"])
+def test_a_text_that_resembles_a_key_stays_whole_and_is_named(tmp_path, key, field, line):
+    lesson = lesson_of(tmp_path, f"[a]\n{key} = Mira:\n{line}\n haz = publicar")
     [step], [warning] = lesson.steps, lesson.warnings
-    assert (step.conclusion, len(step.tasks)) == (f"Mira:\n{line.strip()}", 1)
-    assert warning.startswith("línea 3, ") and "se lee como texto" in warning
+    assert (getattr(step, field), len(step.tasks)) == (f"Mira:\n{line.strip()}", 1)
+    assert warning.startswith("línea 3, ") and "es texto" in warning
+
+
+@pytest.mark.parametrize("above", ["con = email", "colas = classic", "empieza = de cero"])
+def test_a_misspelt_key_that_cannot_be_text_is_named_and_read_as_that_key(tmp_path, above):
+    lesson = lesson_of(tmp_path, f"[a]\n{above}\n has = publicar")
+    assert len(lesson.steps[0].tasks) == 1
+    assert lesson.warnings == ["línea 3, «has» se lee como la clave «haz»"]
 
 
 def test_the_tasks_and_consumers_that_an_earlier_version_read_are_read(tmp_path):

@@ -107,10 +107,13 @@ def test_on_somebody_elses_broker_the_panel_says_that_it_cannot_restart_it(start
 
 
 def test_a_misspelt_note_behind_a_space_is_named_and_stays_off_the_wall(start):
-    reader = start("[a]\npregunta = ¿Cuántos?\n nota = Son tres.\n has = publicar -> 1 evento\n")
+    reader = start(
+        "[a]\npregunta = ¿Cuántos?\n nota = Son tres.\n"
+        "colas = quorum\n has = publicar -> 1 evento\n"
+    )
     page = reader.page
     page.get_by_text("elegir un experimento").click()
-    expect(page.locator("#lessons .warning")).to_contain_text(["línea 5, «nota»", "línea 6, «has»"])
+    expect(page.locator("#lessons .warning")).to_contain_text(["línea 5, «nota»", "línea 7, «has»"])
     reader.press("Mía")
     assert reader.panel()["question"] == "¿Cuántos?" and "Son tres" not in reader.text()
     reader.do_task()

@@ -17,6 +17,7 @@ from tools.lessons import actions, conditions, excerpts, flowchart, sections
 from tools.lessons.flowchart import FlowchartRow
 from tools.lessons.sections import (
     DEFAULT_SECTION,
+    HEADER_SECTION,
     LocatedSyntaxError,
     MultilineValue,
     Section,
@@ -33,7 +34,6 @@ from tools.lessons.spelling import (
 )
 
 FOLDER = ROOT / "lecciones"
-HEADER_SECTION = "lección"
 HEADER_KEYS = {
     "título",
     "predice",
@@ -191,24 +191,26 @@ def _parse_lesson(file: Path, text: str) -> Lesson:
     """Parse the text. Raises LocatedSyntaxError.
 
     An indented line is text, unless it begins with a known key. A file that is not valid under
-    that rule may have whole steps indented, or a text with a line such as `con = connect()`."""
+    that rule may have whole steps indented, a text with a line such as `con = connect()`, or an
+    indented key with one wrong letter."""
     text = unicodedata.normalize("NFC", text)
 
     def parse(**rules: bool) -> Lesson:
         return _parse_sections(file, sections.parse(text, KEYS_BY_SPELLING, **rules))
 
     try:
-        return parse(misspelt_keys=True)
+        return parse()
     except LocatedSyntaxError as mistake:
-        for indented_titles in False, True:
-            with suppress(LocatedSyntaxError):
-                return parse(indented_titles=indented_titles)
+        with suppress(LocatedSyntaxError):
+            return parse(indented_titles=True)
         with suppress(LocatedSyntaxError):
             lesson = parse(indented_keys=False)
             lesson.warnings.insert(
                 0, f"{mistake}; por eso todas las líneas con sangría se leen como texto"
             )
             return lesson
+        with suppress(LocatedSyntaxError):
+            return parse(misspelt_keys=True)
         raise
 
 

@@ -37,7 +37,7 @@ EXTERNAL_BROKER_HINT = (
     " salta el paso con «Siguiente»."
 )
 EXTERNAL_BROKER_INSTRUCTION = (
-    "El tablero solo verá el programa si pones en .env la línea RABBITMQ_URL={} con tu contraseña."
+    "El tablero solo verá el programa si pones en .env la línea RABBITMQ_URL={} mientras lo usas."
 )
 # This long after the user has acted, the page says what the task is waiting for, and offers its
 # button again. Any sooner, that would give away the answer to the step's question.

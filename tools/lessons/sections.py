@@ -1,8 +1,8 @@
 """Split the text of a lesson file into sections and keys, and remember the number of each line.
 
 The syntax is that of configparser, in which an indented line continues the value above it. The
-caller may ask for indented keys or titles to be recognised too. So that a stray space does not put
-a teacher's notes on the wall, it may ask for that even if the key is misspelt.
+caller may ask for indented keys or titles to be recognised too. A misspelt key for the teacher's
+notes, behind one stray space, always begins a note: as text, it would be projected.
 """
 
 import re
@@ -24,7 +24,8 @@ SECTION = re.compile(r"\[(.+)\]")
 COMMENT_SIGNS = ("#", ";")
 # In files that are older than these keys, an indented line that begins with one of them is text.
 NEVER_INDENTED = {"suscriptores"}
-MAX_STRAY_SPACES = 3  # The lessons indent a text by four.
+HEADER_SECTION = "lección"
+NOTES = "notas"
 DEFAULT_SECTION = "DEFAULT"  # as in configparser, it may be repeated, and steps inherit its keys
 
 
@@ -89,7 +90,9 @@ def parse(
     sections: dict[str, Section] = {}
     section: Section | None = None
     value: MultilineValue | None = None
-    key_indent = 0
+    title = ""
+    key_indent = previous_indent = 0
+    stray_notes: list[tuple[Section, MultilineValue]] = []
     for number, raw in enumerate(text.split("\n"), 1):
         line = SourceLine(number, raw.strip())
         indent = len(raw) - len(raw.lstrip())
@@ -98,15 +101,21 @@ def parse(
         name, equals, rest = line.text.partition("=")
         key = keys.get(normalize(name)) if equals else None
         is_indented = value is not None and indent > key_indent
-        if (
-            equals
-            and is_indented
-            and not key
-            and (meant := find_misspelt_word(name, keys.values()))
-        ):
-            is_stray = raw.startswith(" ") and indent - key_indent <= MAX_STRAY_SPACES
-            key = meant if misspelt_keys and is_stray and meant not in NEVER_INDENTED else None
-            line.add_warning(_describe_misspelt_key(name.strip(), meant, is_read=bool(key)))
+        meant = (
+            find_misspelt_word(name, keys.values()) if equals and is_indented and not key else ""
+        )
+        is_stray = raw[:indent] == " " * (key_indent + 1) and indent != previous_indent
+        previous_indent = indent if line.text else previous_indent
+        if meant == NOTES and is_stray and normalize(title) != normalize(HEADER_SECTION):
+            line.add_warning(f"{quote(name.strip())} se lee como «{NOTES}», y no se proyecta")
+            value = MultilineValue([SourceLine(number, rest.strip(), line.warnings)])
+            stray_notes.append((sections[title], value))
+            continue
+        if meant and misspelt_keys:
+            key = meant
+            line.add_warning(f"{quote(name.strip())} se lee como la clave «{meant}»")
+        elif meant:
+            line.add_warning(f"{quote(name.strip())} es texto; si es una clave, escribe «{meant}»")
         is_title = not equals and SECTION.fullmatch(line.text)
         is_key = indented_keys and key and key not in NEVER_INDENTED
         ends_value = is_key or (indented_titles and is_title)
@@ -116,7 +125,8 @@ def parse(
             elif match := SECTION.match(line.text):
                 if match[1] in sections and match[1] != DEFAULT_SECTION:
                     raise LessonSyntaxError(f"el título {quote(match[1])} está repetido")
-                section = sections.setdefault(match[1], Section())
+                title = match[1]
+                section = sections.setdefault(title, Section())
                 section.title_lines.append(line)
                 after = line.text[match.end() :].strip()
                 if after and not after.startswith(COMMENT_SIGNS):
@@ -134,6 +144,8 @@ def parse(
                 key_indent = min(indent, key_indent) if value else indent
                 value = MultilineValue([SourceLine(number, rest.strip(), line.warnings)])
                 section[key] = value
+    for section, notes in stray_notes:
+        section.setdefault(NOTES, MultilineValue()).lines += notes.lines
     return sections
 
 
@@ -144,12 +156,6 @@ def collect_warnings(sections: Mapping[str, Section]) -> list[str]:
     lines += [line for section in sections.values() for line in section.title_lines]
     lines.sort(key=lambda line: line.number)
     return list(dict.fromkeys(warning for line in lines for warning in line.warnings))
-
-
-def _describe_misspelt_key(name: str, key: str, is_read: bool) -> str:
-    if is_read:
-        return f"{quote(name)} se lee como la clave «{key}»; si es texto, dale cuatro espacios"
-    return f"{quote(name)} se lee como texto; si es una clave, escribe «{key}»"
 
 
 def _warn_of_indented_title(value: MultilineValue) -> None:
