@@ -17,9 +17,21 @@ def wire_with(kind="classic", **details) -> WrittenWire:
     return WrittenWire(Topology([BrokerQueue("q", kind=kind, **details)]))
 
 
-def publish(wire, name, level):
+def wire_with_retry_queue() -> WrittenWire:
+    """The messages of q expire into r."""
+    arguments = {
+        "x-message-ttl": 30_000,
+        "x-dead-letter-exchange": "",
+        "x-dead-letter-routing-key": "r",
+    }
+    return WrittenWire(
+        Topology([BrokerQueue("q", arguments, "classic"), BrokerQueue("r", kind="classic")])
+    )
+
+
+def publish(wire, name, level, queue="q"):
     publisher = wire.connect("tienda")
-    if tag := wire.publish(publisher, Message(name, "", "q"), level=level):
+    if tag := wire.publish(publisher, Message(name, "", queue), level=level):
         wire.confirm(publisher, tag)
 
 
@@ -110,17 +122,22 @@ def test_what_has_expired_while_the_broker_was_down_is_not_still_there():
 
 @pytest.mark.parametrize("outage_s, fate", [(1, LOST), (60, UNKNOWN)])
 def test_a_transient_message_of_a_retry_queue_is_not_moved_on_after_a_restart(outage_s, fate):
-    arguments = {
-        "x-message-ttl": 30_000,
-        "x-dead-letter-exchange": "",
-        "x-dead-letter-routing-key": "r",
-    }
-    wire = WrittenWire(Topology([BrokerQueue("q", arguments, "classic"), BrokerQueue("r")]))
+    wire = wire_with_retry_queue()
     publish(wire, "a", 1)
     wire.at += outage_s
     restart(wire)
     count_until_certain(wire, 0, r=0)
     assert fates(wire) == {"a": fate} and wire.steps[-1].place == "queue:q"
+
+
+@pytest.mark.parametrize("queue, after", [("q", 1), ("r", 0)])
+def test_an_unfollowed_message_that_expires_neither_hides_a_loss_nor_makes_one(queue, after):
+    wire = wire_with_retry_queue()
+    wire.count(q=1, r=0)
+    publish(wire, "a", 1, queue)
+    restart(wire)
+    count_until_certain(wire, after, r=1)
+    assert fates(wire) == {"a": UNKNOWN}
 
 
 @pytest.mark.parametrize("after, fate", [(1, UNKNOWN), (0, LOST)])

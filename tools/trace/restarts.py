@@ -74,6 +74,7 @@ class RestartAuditor:
         state = self._state
         self._stopped_at = at
         earlier, self._recoveries = self._recoveries, {}
+        unsteady = self._find_queues_that_may_change_unseen()
         for name, queue in state.topology.queues.items():
             has_unfollowed_deliveries = self._copies.is_full and queue.unacked
             is_watched = not (
@@ -81,16 +82,25 @@ class RestartAuditor:
             )
             # Only the management API counts those deliveries, and its count lags.
             expected = state.ready[name] + (0 if is_watched else queue.unacked)
-            is_exact = not state.has_overtaken_count
+            is_exact = not (state.has_overtaken_count or name in unsteady)
             if name in earlier:  # It has stopped again before its count was certain.
                 expected += earlier[name].surplus
                 is_watched &= earlier[name].is_watched
-                is_exact = earlier[name].is_exact
+                is_exact &= earlier[name].is_exact
             before = max(expected if is_exact else 0, len(self._copies.ready_in_queue(name)))
             if before and state.topology.has_exact_count(name):
                 surplus = before - state.ready[name]
                 self._recoveries[name] = _Recovery(queue, before, surplus, is_watched, is_exact)
         state.restart_counts = dict.fromkeys(self._recoveries, ())
+
+    def _find_queues_that_may_change_unseen(self) -> set[str]:
+        """Return the queues in which unfollowed messages may expire, and those that get them."""
+        state = self._state
+        found = set()
+        for name, queue in state.topology.queues.items():
+            if queue.ttl_s and state.ready[name] > len(self._copies.ready_in_queue(name)):
+                found |= {name, *state.topology.likely_dead_letter_targets(queue)}
+        return found
 
     def forget(self, queue: str) -> None:
         """Stop comparing a queue that has been emptied or deleted."""

@@ -157,7 +157,7 @@ class Topology:
             return next(iter(paths), "")
         return ""
 
-    def _likely_dead_letter_targets(self, queue: BrokerQueue) -> set[str]:
+    def likely_dead_letter_targets(self, queue: BrokerQueue) -> set[str]:
         """Return the queues that this queue's dead letters probably reach.
 
         A dead letter keeps its routing key, which is usually that of a binding or else the
@@ -186,7 +186,7 @@ class Topology:
     @cached_property
     def _queue_roles(self) -> roles.QueueRoles:
         targets = {
-            name: self._likely_dead_letter_targets(queue) for name, queue in self.queues.items()
+            name: self.likely_dead_letter_targets(queue) for name, queue in self.queues.items()
         }
         for_dead_letters = {queue.dead_letter_exchange for queue in self.queues.values()}
         for_dead_letters |= {
