@@ -192,7 +192,9 @@ def test_the_steps_that_an_earlier_version_found_are_found(tmp_path, text, title
     assert ([step.title for step in lesson.steps], lesson.warnings) == (titles, [])
 
 
-@pytest.mark.parametrize("above", ["haz = publicar", "pregunta = ¿Y?", "idea = Sí,\n    claro."])
+@pytest.mark.parametrize(
+    "above", ["haz = publicar", "pregunta = ¿Y?", "haz = publicar\n idea = Sí."]
+)
 @pytest.mark.parametrize("below", ["", "notas = Otra.", "[b]\nidea = Así:\n  cola = declarar()"])
 @pytest.mark.parametrize("key", ["nota", "Ntoas"])
 def test_a_misspelt_note_behind_a_stray_space_is_named_and_kept_private(
@@ -212,6 +214,26 @@ def test_a_text_that_resembles_a_key_stays_whole_and_is_named(tmp_path, key, fie
     [step], [warning] = lesson.steps, lesson.warnings
     assert (getattr(step, field), len(step.tasks)) == (f"Mira:\n{line.strip()}", 1)
     assert warning.startswith("línea 3, ") and "es texto" in warning
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "opciones =\n    * uno\n nota = 7\n    dos",
+        "opciones =\n nota = 7\n * nota = 8",
+        "idea = Calcula:\n nota = 7\n y luego publica.",
+        "idea = Calcula:\n primero\n nota = 7",
+    ],
+)
+def test_a_line_amid_a_text_or_a_list_is_no_stray_note(tmp_path, text):
+    [step] = lesson_of(tmp_path, f"[a]\npregunta = ¿Y?\n{text}").steps
+    assert not step.notes and "nota = 7" in [*step.choices.texts, *step.conclusion.split("\n")]
+
+
+def test_a_misspelt_key_of_one_step_turns_no_note_of_another_into_a_key(tmp_path):
+    text = "[a]\ncon = email\n has = publicar\n[b]\nnotas = Di:\n    ideas = Secreto."
+    step = lesson_of(tmp_path, text).steps[1]
+    assert (step.notes, step.conclusion) == ("Di:\nideas = Secreto.", "")
 
 
 @pytest.mark.parametrize("above", ["con = email", "colas = classic", "empieza = de cero"])

@@ -2,13 +2,13 @@
 
 The syntax is that of configparser, in which an indented line continues the value above it. The
 caller may ask for indented keys or titles to be recognised too. A misspelt key for the teacher's
-notes, behind one stray space, always begins a note: as text, it would be projected.
+notes, behind one stray space, begins a note: as text, it would be projected.
 """
 
 import re
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import cached_property
 
 from tools.lessons.spelling import (
@@ -38,6 +38,7 @@ class SourceLine:
     number: int
     text: str
     warnings: list[str] = field(default_factory=list)  # Spanish clauses that name the line
+    indent: str = ""
 
     def add_warning(self, clause: str) -> None:
         """Record that the line is valid, but may not work as its author meant."""
@@ -91,31 +92,41 @@ def parse(
     section: Section | None = None
     value: MultilineValue | None = None
     title = ""
-    key_indent = previous_indent = 0
+    key_indent = 0
     stray_notes: list[tuple[Section, MultilineValue]] = []
-    for number, raw in enumerate(text.split("\n"), 1):
-        line = SourceLine(number, raw.strip())
-        indent = len(raw) - len(raw.lstrip())
-        if line.text.startswith(COMMENT_SIGNS) or not (line.text or value):
+    lines = [
+        SourceLine(number, raw.strip(), indent=raw[: len(raw) - len(raw.lstrip())])
+        for number, raw in enumerate(text.split("\n"), 1)
+        if not raw.strip().startswith(COMMENT_SIGNS)
+    ]
+    for position, line in enumerate(lines):
+        if not (line.text or value):
             continue
+        indent = len(line.indent)
         name, equals, rest = line.text.partition("=")
         key = keys.get(normalize(name)) if equals else None
         is_indented = value is not None and indent > key_indent
-        meant = (
-            find_misspelt_word(name, keys.values()) if equals and is_indented and not key else ""
-        )
-        is_stray = raw[:indent] == " " * (key_indent + 1) and indent != previous_indent
-        previous_indent = indent if line.text else previous_indent
-        if meant == NOTES and is_stray and normalize(title) != normalize(HEADER_SECTION):
-            line.add_warning(f"{quote(name.strip())} se lee como «{NOTES}», y no se proyecta")
-            value = MultilineValue([SourceLine(number, rest.strip(), line.warnings)])
-            stray_notes.append((sections[title], value))
-            continue
-        if meant and misspelt_keys:
-            key = meant
-            line.add_warning(f"{quote(name.strip())} se lee como la clave «{meant}»")
-        elif meant:
-            line.add_warning(f"{quote(name.strip())} es texto; si es una clave, escribe «{meant}»")
+        may_be_key = equals and is_indented and not key
+        if value and may_be_key and (meant := find_misspelt_word(name, keys.values())):
+            written = quote(name.strip())
+            is_stray = line.indent == " " * (key_indent + 1)
+            is_in_step = normalize(title) != normalize(HEADER_SECTION)
+            below = next((lines[i] for i in range(position + 1, len(lines)) if lines[i].text), None)
+            if (
+                meant == NOTES
+                and is_stray
+                and is_in_step
+                and _stands_apart(line, value, below, keys)
+            ):
+                line.add_warning(f"{written} se lee como «{NOTES}», y no se proyecta")
+                value = MultilineValue([replace(line, text=rest.strip())])
+                stray_notes.append((sections[title], value))
+                continue
+            if meant != NOTES and is_stray and misspelt_keys:
+                key = meant
+                line.add_warning(f"{written} se lee como la clave «{meant}»")
+            else:
+                line.add_warning(f"{written} es texto; si es una clave, escribe «{meant}»")
         is_title = not equals and SECTION.fullmatch(line.text)
         is_key = indented_keys and key and key not in NEVER_INDENTED
         ends_value = is_key or (indented_titles and is_title)
@@ -142,11 +153,25 @@ def parse(
                 if value:
                     _warn_of_indented_title(value)
                 key_indent = min(indent, key_indent) if value else indent
-                value = MultilineValue([SourceLine(number, rest.strip(), line.warnings)])
+                value = MultilineValue([replace(line, text=rest.strip())])
                 section[key] = value
     for section, notes in stray_notes:
         section.setdefault(NOTES, MultilineValue()).lines += notes.lines
     return sections
+
+
+def _stands_apart(
+    line: SourceLine, above: MultilineValue, below: SourceLine | None, keys: Mapping[str, str]
+) -> bool:
+    """Return whether an indented line is no part of a longer text or list, by its neighbours."""
+    indents = {other.indent for other in above.lines[1:] if other.text}
+    if line.indent in indents:
+        return False
+    if not below or len(below.indent) < len(line.indent):
+        return True
+    name, equals, _ = below.text.partition("=")
+    is_key = equals and (normalize(name) in keys or find_misspelt_word(name, keys.values()))
+    return bool(is_key) or not (indents or below.indent == line.indent)
 
 
 def collect_warnings(sections: Mapping[str, Section]) -> list[str]:
