@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from tools.lessons import excerpts, parser
-from tools.lessons.moved_files import MOVED
+from tools.lessons.moved_files import MOVED, SPLIT
 
 RECORDING = Path(__file__).with_name("lesson_excerpts.txt")
 
@@ -35,12 +35,21 @@ def test_each_step_shows_the_code_that_was_recorded(request):
 def test_a_lesson_that_quotes_a_moved_file_shows_the_new_one(earlier):
     files = excerpts.allowed_source_files()
     shown = excerpts.parse(f'{earlier}: """', files).read()
-    assert shown["file"] == MOVED[earlier]
+    assert shown["file"] in SPLIT.get(MOVED[earlier], [MOVED[earlier]])
     assert shown["lines"]
 
 
-@pytest.mark.parametrize("earlier", ["ecomarket/mail.py", "ecomarket/mail/__init__.py"])
-@pytest.mark.parametrize("line", ["def send(", "def _log_in(", "class MailRefused", "QUOTA ="])
-def test_a_lesson_that_quotes_a_file_that_was_split_still_shows_its_lines(earlier, line):
-    shown = excerpts.parse(f"{earlier}: {line}", excerpts.allowed_source_files()).read()
-    assert shown["lines"][0]["text"].startswith(line)
+@pytest.mark.parametrize(
+    "quotation, first_line",
+    [
+        ("ecomarket/mail.py: def send(", "def send(smtp_url"),
+        ("ecomarket/mail/__init__.py: MailNotSent", "class MailNotSent"),
+        ("ecomarket/mail/__init__.py: class _SmtpSession > def send ... starttls", "def send(self"),
+        ("ecomarket/mail/__init__.py: def _build_send_error", "def build_send_error"),
+        ("ecomarket/mail/__init__.py: QUOTA =", "QUOTA ="),
+        ("simulate_fail_publisher.py: MODES = ... unroutable", "MODES ="),
+    ],
+)
+def test_a_lesson_that_quotes_a_file_that_was_split_still_shows_its_lines(quotation, first_line):
+    shown = excerpts.parse(quotation, excerpts.allowed_source_files()).read()
+    assert shown["lines"][0]["text"].startswith(first_line)

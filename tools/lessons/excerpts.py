@@ -11,14 +11,14 @@ line with `delivery_mode`. The lines are read when the step begins, because stud
 import re
 import textwrap
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TypedDict
 
 from ecomarket import CONSUMERS
 from ecomarket.scripts import SCRIPTS
 from terminal.config import ROOT
-from tools.lessons.moved_files import MOVED, SPLIT
+from tools.lessons.moved_files import DROPPED_UNDERSCORE, MOVED, SPLIT
 from tools.lessons.spelling import LessonSyntaxError, quote, unrecognized_text_error
 
 OTHER_SOURCES = (
@@ -102,15 +102,15 @@ def parse(text: str, files: Mapping[str, Path]) -> CodeExcerpt:
     file = MOVED.get(file, file)
     if file not in files:
         raise LessonSyntaxError(f"{quote(file)} no es un archivo de código del kit")
+    if file in SPLIT:
+        lines = DROPPED_UNDERSCORE.sub("", lines)
     after, _, lines = lines.rpartition(" > ")
     first, _, last = lines.partition(" ... ")
     if not first:
         raise unrecognized_text_error(text)
-    excerpts = [
-        CodeExcerpt(name, after.strip(), first.strip(), last.strip())
-        for name in (file, *SPLIT.get(file, ()))
-    ]
-    return next((excerpt for excerpt in excerpts if excerpt.find_lines(files)), excerpts[0])
+    quoted = CodeExcerpt(file, after.strip(), first.strip(), last.strip())
+    in_parts = (replace(quoted, file=part) for part in SPLIT.get(file, ()))
+    return next((excerpt for excerpt in in_parts if excerpt.find_lines(files)), quoted)
 
 
 def allowed_source_files() -> dict[str, Path]:

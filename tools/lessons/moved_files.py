@@ -1,5 +1,7 @@
 """The files that have moved. A stored lesson may quote an earlier path."""
 
+import re
+
 MOVED = {
     "common/_batch.py": "common/consuming/batch.py",
     "common/_confirms.py": "common/publishing/confirms.py",
@@ -43,12 +45,18 @@ MOVED = {
     "ecomarket/smtplib_host.py": "ecomarket/mail/_client.py",
     "ecomarket/web/_bad_json.py": "ecomarket/web/_json_body.py",
 }
-# These files still exist, but some of their lines are now in others.
+# These files still exist, but some of their lines are now in others. The order is the earlier one.
 SPLIT = {
     "ecomarket/mail/__init__.py": (
+        "ecomarket/mail/_errors.py",
+        "ecomarket/mail/__init__.py",
+        "ecomarket/mail/_client.py",
         "ecomarket/mail/_session.py",
         "ecomarket/mail/_failures.py",
-        "ecomarket/mail/_client.py",
-        "ecomarket/mail/_errors.py",
     ),
+    "simulate_fail_publisher.py": ("simulate_fail_publisher.py", "ecomarket/simulation.py"),
 }
+# These names have lost their underscore in that split.
+DROPPED_UNDERSCORE = re.compile(
+    r"\b_(?=Smtp|watch\b|reply_as_single|build_(send|error|connection))"
+)
