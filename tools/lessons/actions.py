@@ -203,7 +203,7 @@ KINDS = {  # by Action.do
     ),
     "interrupt": ActionKind("", instruction="Detén con Ctrl-C el consumidor de la terminal."),
 }
-BY_VERB = {kind.verb: do for do, kind in KINDS.items() if kind.verb}
+BY_VERB = {normalize(kind.verb): do for do, kind in KINDS.items() if kind.verb}
 
 
 # ---------------------------------------------------------------- reading a lesson file
