@@ -1,6 +1,6 @@
 %% Make a node that listens on 127.0.0.1 also listen on Host, for AMQP and for the management UI.
 %% Listeners at any other address are closed, so `none` as Host closes the class. Calling it twice
-%% is harmless. node.py evaluates this in a running node.
+%% is harmless. class_listener.py evaluates this in a running node.
 %%
 %% LocalUsers may connect from this computer only. While the board has Port, the new listener
 %% uses the node's inner port (see port_keeper.erl).

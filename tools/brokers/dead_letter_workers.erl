@@ -1,4 +1,4 @@
-%% Keep one deleted queue from stopping all retries. node.py evaluates this before a node boots, so
+%% Keep one deleted queue from stopping all retries. node_setup.py evaluates this before a node boots, so
 %% that it is in effect when the first client connects.
 %%
 %% Each queue with at-least-once dead-lettering has a worker that moves its messages. A worker can

@@ -1,4 +1,4 @@
-%% Make a node start sooner on Erlang 24 and 25. node.py evaluates this before a node boots.
+%% Make a node start sooner on Erlang 24 and 25. node_setup.py evaluates this before a node boots.
 %%
 %% RabbitMQ loads all 1,100 modules of its applications as it starts, one after the other. For each
 %% one, these versions search 90 folders and copy the table of all exported functions

@@ -1,5 +1,5 @@
 %% Release a node's public port to the board, and reclaim it as soon as it is free again, even if
-%% the board was killed. node.py evaluates this in a running node or while one starts.
+%% the board was killed. node_ports.py evaluates this in a running node or while one starts.
 %%
 %% Public is the port that programs use. Inner is where the node listens in the meantime. Marker is
 %% a file that is deleted once the port is reclaimed. If the node also listens at the address of a

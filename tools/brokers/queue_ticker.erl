@@ -1,4 +1,4 @@
-%% Keep the message counts of quorum queues up to date on RabbitMQ 3. node.py evaluates this while
+%% Keep the message counts of quorum queues up to date on RabbitMQ 3. node_setup.py evaluates this while
 %% a node starts.
 %%
 %% A quorum queue reports its counts at each tick, so the kit shortens quorum_tick_interval. On 3.10,
