@@ -17,16 +17,18 @@ def wire_with(kind="classic", **details) -> WrittenWire:
     return WrittenWire(Topology([BrokerQueue("q", kind=kind, **details)]))
 
 
-def wire_with_retry_queue() -> WrittenWire:
-    """The messages of q expire into r."""
-    arguments = {
+def expiring_into(target):
+    return {
         "x-message-ttl": 30_000,
         "x-dead-letter-exchange": "",
-        "x-dead-letter-routing-key": "r",
+        "x-dead-letter-routing-key": target,
     }
-    return WrittenWire(
-        Topology([BrokerQueue("q", arguments, "classic"), BrokerQueue("r", kind="classic")])
-    )
+
+
+def wire_with_retry_queue() -> WrittenWire:
+    """The messages of q expire into r."""
+    retry_queue = BrokerQueue("q", expiring_into("r"), "classic")
+    return WrittenWire(Topology([retry_queue, BrokerQueue("r", kind="classic")]))
 
 
 def publish(wire, name, level, queue="q"):
@@ -138,6 +140,28 @@ def test_an_unfollowed_message_that_expires_neither_hides_a_loss_nor_makes_one(q
     restart(wire)
     count_until_certain(wire, after, r=1)
     assert fates(wire) == {"a": UNKNOWN}
+
+
+def test_an_unfollowed_message_that_expires_twice_hides_no_loss():
+    first = BrokerQueue("first", expiring_into("second"), "classic")
+    second = BrokerQueue("second", expiring_into("q"), "classic")
+    wire = WrittenWire(Topology([first, second, BrokerQueue("q", kind="classic")]))
+    wire.count(first=1, second=0, q=0)
+    publish(wire, "a", 1)
+    restart(wire)
+    count_until_certain(wire, 1, first=0, second=0)
+    assert fates(wire) == {"a": UNKNOWN}
+
+
+def test_an_expired_message_is_not_still_there_because_an_unfollowed_one_is():
+    wire = wire_with(arguments={"x-message-ttl": 60_000})
+    publish(wire, "a", 3)
+    for after_s in 50, 1, 1:
+        wire.count(after_s=after_s, q=2)
+    wire.at += 10
+    restart(wire)
+    count_until_certain(wire, 1)
+    assert fates(wire) == {"a": GONE}
 
 
 @pytest.mark.parametrize("after, fate", [(1, UNKNOWN), (0, LOST)])

@@ -94,12 +94,18 @@ class RestartAuditor:
         state.restart_counts = dict.fromkeys(self._recoveries, ())
 
     def _find_queues_that_may_change_unseen(self) -> set[str]:
-        """Return the queues in which unfollowed messages may expire, and those that get them."""
+        """Return the queues in which unfollowed messages may expire, and all that they may reach."""
         state = self._state
-        found = set()
-        for name, queue in state.topology.queues.items():
-            if queue.ttl_s and state.ready[name] > len(self._copies.ready_in_queue(name)):
-                found |= {name, *state.topology.likely_dead_letter_targets(queue)}
+        targets = {
+            name: state.topology.likely_dead_letter_targets(queue)
+            for name, queue in state.topology.queues.items()
+            if queue.ttl_s
+        }
+        found: set[str] = set()
+        reached = {n for n in targets if state.ready[n] > len(self._copies.ready_in_queue(n))}
+        while reached:
+            found |= reached
+            reached = {target for name in reached for target in targets.get(name, ())} - found
         return found
 
     def forget(self, queue: str) -> None:
@@ -149,7 +155,8 @@ class RestartAuditor:
         if is_known and name in state.restart_counts:
             state.restart_counts[name] = recovery.before, recovery.before - missing
         for copy in copies:
-            if missing > 0 and (expiry := self._explain_expiry(copy, recovery, at)):
+            may_be_missing = missing > 0 or not recovery.is_exact
+            if may_be_missing and (expiry := self._explain_expiry(copy, recovery, at)):
                 state.dead_letter_or_drop(copy, expiry, at)
                 missing -= 1
         del self._recoveries[name]
