@@ -221,6 +221,7 @@ def test_a_text_that_resembles_a_key_stays_whole_and_is_named(tmp_path, key, fie
     [
         "opciones =\n    * uno\n nota = 7\n    dos",
         "opciones =\n nota = 7\n * nota = 8",
+        "opciones = * uno\n nota = 7",
         "idea = Calcula:\n nota = 7\n y luego publica.",
         "idea = Calcula:\n primero\n nota = 7",
     ],

@@ -112,12 +112,8 @@ def parse(
             is_stray = line.indent == " " * (key_indent + 1)
             is_in_step = normalize(title) != normalize(HEADER_SECTION)
             below = next((lines[i] for i in range(position + 1, len(lines)) if lines[i].text), None)
-            if (
-                meant == NOTES
-                and is_stray
-                and is_in_step
-                and _stands_apart(line, value, below, keys)
-            ):
+            may_be_note = meant == NOTES and indented_keys and is_stray and is_in_step
+            if may_be_note and _stands_apart(line, value, below, keys):
                 line.add_warning(f"{written} se lee como «{NOTES}», y no se proyecta")
                 value = MultilineValue([replace(line, text=rest.strip())])
                 stray_notes.append((sections[title], value))
