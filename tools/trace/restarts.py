@@ -94,7 +94,7 @@ class RestartAuditor:
         state.restart_counts = dict.fromkeys(self._recoveries, ())
 
     def _find_queues_that_may_change_unseen(self) -> set[str]:
-        """Return the queues in which unfollowed messages may expire, and all that they may reach."""
+        """Return the queues in which unfollowed messages may expire, and all that they reach."""
         state = self._state
         targets = {
             name: state.topology.likely_dead_letter_targets(queue)
