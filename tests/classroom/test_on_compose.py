@@ -11,6 +11,7 @@ from tests.support.docker import new_project_name, require_docker
 from tests.support.kit import Kit, succeeded
 from tests.support.logins import COURSE, EVERYWHERE, accepting, accepting_the_course, log_in
 from tests.support.paths import ROOT
+from tests.support.settings import replace_folder
 from tests.support.teacher import ROOM, channel, classroom, up
 from tests.support.waiting import wait_until
 from tools import environment
@@ -52,8 +53,8 @@ def docker(tmp_path, monkeypatch):
             re.sub(r":(1?5672):", lambda found: f":{ports[found[1]]}:", file.read_text("utf-8")),
             "utf-8",
         )
-    for module in (shell, config):
-        monkeypatch.setattr(module, "ROOT", tmp_path)
+    replace_folder(monkeypatch, "ROOT", tmp_path)
+    monkeypatch.setattr(shell, "ROOT", tmp_path)
     monkeypatch.setattr(node, "LOCAL_NODE", tmp_path / "node")
     monkeypatch.setattr(compose, "STATE", tmp_path)
     monkeypatch.setattr(compose, "AMQP_PORT", port)

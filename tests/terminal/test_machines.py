@@ -16,6 +16,7 @@ from tests.support.certificates import certificates
 from tests.support.kit import Kit
 from tests.support.paths import ROOT, copy_packages
 from tests.support.refusals import EMAIL, SETUP, assert_refused
+from tests.support.settings import replace_folder
 from tools.brokers import compose, node
 from tools.brokers.node_errors import NodeError
 from tools.brokers.probes import known_faults
@@ -102,8 +103,8 @@ def test_docker_compose_gets_the_password_that_the_scripts_read(
         pytest.skip("no docker compose")
     shutil.copy(ROOT / "docker-compose.yml", tmp_path)
     (tmp_path / ".env").write_bytes("RABBITMQ_PASSWORD=pa$word\r\n".encode(encoding) + end)
-    for module in (config, shell):
-        monkeypatch.setattr(module, "ROOT", tmp_path)
+    replace_folder(monkeypatch, "ROOT", tmp_path)
+    monkeypatch.setattr(shell, "ROOT", tmp_path)
     assert compose.docker_compose(["config", "--format", "json", "-o", "read.json"], 60) is None
     read = json.loads((tmp_path / "read.json").read_bytes())["services"]["rabbitmq"]["environment"]
     assert read["KIT_PASSWORD"] == "pa$$word"  # so compose writes one $
