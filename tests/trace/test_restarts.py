@@ -153,6 +153,28 @@ def test_an_unfollowed_message_that_expires_twice_hides_no_loss():
     assert fates(wire) == {"a": UNKNOWN}
 
 
+@pytest.mark.parametrize("last", ["q", "caducados"])
+@pytest.mark.parametrize("has_second_hop", [False, True])
+@pytest.mark.parametrize("has_expired", [False, True])
+def test_a_followed_message_that_expires_hides_no_loss_in_the_queue_that_it_reaches(
+    last, has_second_hop, has_expired
+):
+    first = BrokerQueue("first", expiring_into("second" if has_second_hop else last), "classic")
+    second = BrokerQueue("second", expiring_into(last), "classic")
+    wire = WrittenWire(Topology([first, second, BrokerQueue(last, kind="classic")]))
+    publish(wire, "expiring", 3, "first")
+    publish(wire, "transient", 1, last)
+    publish(wire, "confirmed", 3, last)
+    wire.handle(BrokerGone, 0)
+    wire.at += 70 if has_expired else 5
+    wire.handle(BrokerBack, 0)
+    for _ in range(20):
+        wire.count(after_s=0.2, first=int(not has_expired), second=0, **{last: 1 + has_expired})
+    survivors = {step.message for step in wire.steps if step.reason == SURVIVED}
+    assert survivors == ({"confirmed"} if has_expired else {"confirmed", "expiring"})
+    assert fates(wire)["transient"] in ((LOST, UNKNOWN) if has_expired else (LOST,))
+
+
 def test_an_expired_message_is_not_still_there_because_an_unfollowed_one_is():
     wire = wire_with(arguments={"x-message-ttl": 60_000})
     publish(wire, "a", 3)

@@ -5,7 +5,9 @@ had at the stop, plus what has entered since, minus what has left, minus its cou
 network looks like a restart, so no copy is lost unless something is missing.
 """
 
+from collections.abc import Iterable
 from dataclasses import dataclass
+from math import inf
 
 from tools.trace import departures, risks, sentences
 from tools.trace.broker_queue import BrokerQueue
@@ -26,7 +28,7 @@ class _Recovery:
     before: int  # Its messages then, ready and unacked.
     surplus: int  # How many it should have beyond TrackerState.ready, which each count replaces.
     is_watched: bool  # No message has left it unseen.
-    is_exact: bool  # Otherwise `before` is only the least that it had.
+    is_exact: bool  # Otherwise more may be missing than its count shows.
     # What the last count gave: the missing messages, and whether there was an unseen consumer.
     last_result: tuple[int, bool] | None = None
     differs_since: float = 0.0  # Since when no count has been as expected.
@@ -96,16 +98,36 @@ class RestartAuditor:
     def _find_queues_that_may_change_unseen(self) -> set[str]:
         """Return the queues in which unfollowed messages may expire, and all that they reach."""
         state = self._state
-        targets = {
-            name: state.topology.likely_dead_letter_targets(queue)
+        return self._add_later_targets(
+            name
             for name, queue in state.topology.queues.items()
-            if queue.ttl_s
-        }
+            if queue.ttl_s and state.ready[name] > len(self._copies.ready_in_queue(name))
+        )
+
+    def _find_queues_that_expired_copies_may_reach(self, at: float) -> set[str]:
+        """Return the queues whose count may include a copy that the board still has in another.
+
+        A copy that has moved since the stop may have done so earlier than the board has noticed,
+        so its time may have run out again."""
+        topology = self._state.topology
+        expiries = (
+            departures.build_expiry(topology, copy, inf if copy.since > self._stopped_at else at)
+            for name in topology.queues
+            for copy in self._copies.ready_in_queue(name)
+        )
+        return self._add_later_targets(
+            target for expiry in expiries if expiry for target in expiry.targets or ()
+        )
+
+    def _add_later_targets(self, queues: Iterable[str]) -> set[str]:
+        """Return these queues, and all that their messages reach by expiring again and again."""
+        topology = self._state.topology
         found: set[str] = set()
-        reached = {n for n in targets if state.ready[n] > len(self._copies.ready_in_queue(n))}
-        while reached:
-            found |= reached
-            reached = {target for name in reached for target in targets.get(name, ())} - found
+        pending = set(queues)
+        while pending:
+            found.add(name := pending.pop())
+            if (queue := topology.queues.get(name)) and queue.ttl_s:
+                pending |= topology.likely_dead_letter_targets(queue) - found
         return found
 
     def forget(self, queue: str) -> None:
@@ -127,9 +149,13 @@ class RestartAuditor:
 
     def handle_counts(self, counts: QueueCounts, at: float, compare: bool) -> None:
         """Call it just before the counts replace TrackerState.ready."""
+        if not self._recoveries:
+            return
         state = self._state
+        unsteady = self._find_queues_that_expired_copies_may_reach(at)
         for name, recovery in list(self._recoveries.items()):
             recovery.is_watched &= not state.rates
+            recovery.is_exact &= name not in unsteady
             if compare and state.broker == "up" and name in counts.ready:
                 self._compare(recovery, counts, at)
         for name, recovery in self._recoveries.items():
