@@ -207,6 +207,14 @@ def test_a_misspelt_note_behind_a_stray_space_is_named_and_kept_private(
     assert lesson.warnings[0].startswith(f"línea {line}, «{key}» se lee como «notas»")
 
 
+@pytest.mark.parametrize("above", ["idea = Sí.", "haz = publicar", "opciones =\n  * uno\n  dos"])
+def test_a_stray_note_stays_private_where_indented_keys_are_read_as_text(tmp_path, above):
+    code = "[b]\nidea = Así:\n    con = pika.Connection(p)"
+    first, second = lesson_of(tmp_path, f"[a]\npregunta = ¿Y?\n{above}\n nota = No.\n{code}").steps
+    assert first.notes == "No." and "No." not in f"{first.conclusion}{first.choices.texts}"
+    assert second.conclusion == "Así:\ncon = pika.Connection(p)"
+
+
 @pytest.mark.parametrize("key, field", [("idea", "conclusion"), ("notas", "notes")])
 @pytest.mark.parametrize("line", ["  nota = 7", "\tnota = 7", " cola = quorum", " preguntas = 3"])
 def test_a_text_that_resembles_a_key_stays_whole_and_is_named(tmp_path, key, field, line):
@@ -222,6 +230,7 @@ def test_a_text_that_resembles_a_key_stays_whole_and_is_named(tmp_path, key, fie
         "opciones =\n    * uno\n nota = 7\n    dos",
         "opciones =\n nota = 7\n * nota = 8",
         "opciones = * uno\n nota = 7",
+        "haz = publicar\n con = email\nopciones = * uno\n nota = 7",
         "idea = Calcula:\n nota = 7\n y luego publica.",
         "idea = Calcula:\n primero\n nota = 7",
     ],

@@ -196,7 +196,13 @@ def _parse_lesson(file: Path, text: str) -> Lesson:
     text = unicodedata.normalize("NFC", text)
 
     def parse(**rules: bool) -> Lesson:
-        return _parse_sections(file, sections.parse(text, KEYS_BY_SPELLING, **rules))
+        split = partial(sections.parse, text, KEYS_BY_SPELLING, **rules)
+        try:
+            return _parse_sections(file, split())
+        except LocatedSyntaxError:
+            with suppress(LocatedSyntaxError):  # What looks like a stray note may be an option.
+                return _parse_sections(file, split(misspelt_notes=False))
+            raise
 
     try:
         return parse()

@@ -84,6 +84,7 @@ def parse(
     indented_keys: bool = True,
     indented_titles: bool = False,
     misspelt_keys: bool = False,
+    misspelt_notes: bool = True,
 ) -> dict[str, Section]:
     """Return the sections by title. Raises LocatedSyntaxError.
 
@@ -112,7 +113,7 @@ def parse(
             is_stray = line.indent == " " * (key_indent + 1)
             is_in_step = normalize(title) != normalize(HEADER_SECTION)
             below = next((lines[i] for i in range(position + 1, len(lines)) if lines[i].text), None)
-            may_be_note = meant == NOTES and indented_keys and is_stray and is_in_step
+            may_be_note = meant == NOTES and misspelt_notes and is_stray and is_in_step
             if may_be_note and _stands_apart(line, value, below, keys):
                 line.add_warning(f"{written} se lee como «{NOTES}», y no se proyecta")
                 value = MultilineValue([replace(line, text=rest.strip())])
