@@ -2,6 +2,7 @@
 
 import random
 from dataclasses import dataclass
+from math import inf
 
 import pytest
 
@@ -31,9 +32,9 @@ def wire_with_retry_queue() -> WrittenWire:
     return WrittenWire(Topology([retry_queue, BrokerQueue("r", kind="classic")]))
 
 
-def publish(wire, name, level, queue="q"):
+def publish(wire, name, level, queue="q", expires_s=0.0):
     publisher = wire.connect("tienda")
-    if tag := wire.publish(publisher, Message(name, "", queue), level=level):
+    if tag := wire.publish(publisher, Message(name, "", queue, expires_s=expires_s), level=level):
         wire.confirm(publisher, tag)
 
 
@@ -175,6 +176,54 @@ def test_a_followed_message_that_expires_hides_no_loss_in_the_queue_that_it_reac
     assert fates(wire)["transient"] in ((LOST, UNKNOWN) if has_expired else (LOST,))
 
 
+@pytest.mark.parametrize("level, expired_fate", [(1, UNKNOWN), (2, GONE)])
+def test_an_expired_message_that_waits_behind_the_head_explains_no_loss(level, expired_fate):
+    wire = wire_with()
+    publish(wire, "head", 3)
+    publish(wire, "lost", level)
+    publish(wire, "expired", 2, expires_s=5)
+    restart(wire)
+    count_until_certain(wire, 2)
+    assert fates(wire) == {"head": SURVIVED, "lost": UNKNOWN, "expired": expired_fate}
+
+
+@pytest.mark.parametrize("tenths_left", range(10, 17))
+def test_a_message_that_is_about_to_expire_explains_no_loss(tenths_left):
+    wire = wire_with_retry_queue()
+    publish(wire, "transient", 1)
+    publish(wire, "confirmed", 3)
+    expires_at = wire.at + 30
+    wire.handle(BrokerGone, 0)
+    wire.at = expires_at - tenths_left / 10
+    wire.handle(BrokerBack, 0)
+    for _ in range(40):
+        has_expired = wire.at + 0.1 > expires_at
+        wire.count(after_s=0.1, q=int(not has_expired), r=int(has_expired))
+    assert ("transient", SURVIVED) not in {(step.message, step.reason) for step in wire.steps}
+    assert fates(wire)["transient"] in (LOST, UNKNOWN)
+
+
+def test_a_retry_that_a_crash_has_lost_takes_no_room_from_a_confirmed_message():
+    wire = wire_with_retry_queue()
+    publish(wire, "unconfirmed", 2)
+    publish(wire, "confirmed", 3, "r")
+    wire.handle(BrokerGone, 0)
+    wire.at += 40
+    wire.handle(BrokerBack, 0)
+    for _ in range(40):
+        wire.count(after_s=0.2, q=0, r=1)
+    assert fates(wire)["confirmed"] in (SURVIVED, UNKNOWN)
+
+
+def test_a_message_that_cannot_have_expired_yet_puts_no_other_queue_in_doubt():
+    wire = wire_with_retry_queue()
+    publish(wire, "a", 2, "r")
+    restart(wire)
+    publish(wire, "b", 2)
+    count_until_certain(wire, 1, r=1)
+    assert fates(wire) == {"a": SURVIVED}
+
+
 def test_an_expired_message_is_not_still_there_because_an_unfollowed_one_is():
     wire = wire_with(arguments={"x-message-ttl": 60_000})
     publish(wire, "a", 3)
@@ -253,6 +302,7 @@ class Stored:
 
     name: str
     level: int
+    expires_at: float = inf
 
 
 @pytest.mark.parametrize("ending", ["cut", "stop", "kill"])
@@ -289,3 +339,74 @@ def test_generated_restarts_get_no_wrong_verdict(ending, monkeypatch):
             assert fate in (UNKNOWN, SURVIVED if name in survivors else LOST), (seed, name)
             seen.add(fate)
     assert seen == ({SURVIVED} if ending == "cut" else {SURVIVED, LOST, UNKNOWN})
+
+
+class ExpiringBroker:
+    """An imagined broker with three classic queues. Only a queue's head expires."""
+
+    def __init__(self, draw):
+        first, second, last = draw.sample(["a", "b", "caducados"], 3)
+        self.draw = draw
+        self.ttls_s = {first: draw.choice([5, 13, 600]), second: draw.choice([1, 5, 600])}
+        self.targets = {first: draw.choice([second, last]), second: last}
+        self.queues = {first: [], second: [], last: []}
+        self.wire = WrittenWire(Topology([self.describe(name) for name in sorted(self.queues)]))
+
+    def describe(self, queue):
+        if queue not in self.targets:
+            return BrokerQueue(queue, kind="classic")
+        ttl = {"x-message-ttl": self.ttls_s[queue] * 1000}
+        return BrokerQueue(queue, expiring_into(self.targets[queue]) | ttl, "classic")
+
+    def store(self, queue, name, level, expires_s=0):
+        wait_s = min(self.ttls_s.get(queue, inf), expires_s or inf)
+        self.queues[queue].append(Stored(name, level, self.wire.at + wait_s))
+
+    def publish(self, name):
+        queue, level = self.draw.choice(list(self.queues)), self.draw.randint(1, 3)
+        expires_s = self.draw.choice([0, 0, 0, 8])
+        publish(self.wire, name, level, queue, expires_s)
+        self.store(queue, name, level, expires_s)
+
+    def count(self, times):
+        for _ in range(times):
+            self.wire.at += 0.3
+            for queue, messages in self.queues.items():
+                while messages and messages[0].expires_at <= self.wire.at:
+                    expired = messages.pop(0)
+                    if queue in self.targets:
+                        self.store(self.targets[queue], expired.name, expired.level)
+            self.wire.count(after_s=0, **{name: len(held) for name, held in self.queues.items()})
+
+    def crash(self) -> set[str]:
+        """Return the names of the messages that are lost."""
+        stored = [one for messages in self.queues.values() for one in messages]
+        chances = {1: 1, 2: 0.2, 3: 0}
+        lost = {one.name for one in stored if self.draw.random() < chances[one.level]}
+        for messages in self.queues.values():
+            messages[:] = [one for one in messages if one.name not in lost]
+        return lost
+
+
+@pytest.mark.parametrize("ending", ["cut", "kill"])
+def test_generated_restarts_with_expiring_messages_get_no_wrong_verdict(ending):
+    seen = set()
+    for seed in range(SEEDS):
+        draw = random.Random(seed)
+        broker = ExpiringBroker(draw)
+        wire = broker.wire
+        for number in range(draw.randint(1, 5)):
+            broker.publish(f"seen {number}")
+        broker.count(draw.randint(1, 20))
+        wire.handle(BrokerGone, 0)
+        lost = broker.crash() if ending == "kill" else set()
+        wire.at += draw.uniform(4, 10)
+        wire.handle(BrokerBack, 0)
+        for number in range(draw.randint(0, 1)):
+            broker.publish(f"later {number}")
+        broker.count(15)
+        for step in wire.steps:
+            fate = step.reason or step.state
+            assert fate != (SURVIVED if step.message in lost else LOST), (seed, step.message)
+            seen.add(fate)
+    assert seen >= {SURVIVED, UNKNOWN} and (LOST in seen) == (ending == "kill")

@@ -7,7 +7,6 @@ network looks like a restart, so no copy is lost unless something is missing.
 
 from collections.abc import Iterable
 from dataclasses import dataclass
-from math import inf
 
 from tools.trace import departures, risks, sentences
 from tools.trace.broker_queue import BrokerQueue
@@ -108,10 +107,10 @@ class RestartAuditor:
         """Return the queues whose count may include a copy that the board still has in another.
 
         A copy that has moved since the stop may have done so earlier than the board has noticed,
-        so its time may have run out again."""
+        so its time is counted from the stop."""
         topology = self._state.topology
         expiries = (
-            departures.build_expiry(topology, copy, inf if copy.since > self._stopped_at else at)
+            departures.build_expiry(topology, copy, at + max(0, copy.since - self._stopped_at))
             for name in topology.queues
             for copy in self._copies.ready_in_queue(name)
         )
@@ -180,16 +179,30 @@ class RestartAuditor:
         is_known = recovery.is_watched and recovery.is_exact and 0 <= missing <= recovery.before
         if is_known and name in state.restart_counts:
             state.restart_counts[name] = recovery.before, recovery.before - missing
-        for copy in copies:
-            may_be_missing = missing > 0 or not recovery.is_exact
-            if may_be_missing and (expiry := self._explain_expiry(copy, recovery, at)):
-                state.dead_letter_or_drop(copy, expiry, at)
-                missing -= 1
+        if missing > 0 or not recovery.is_exact:
+            missing -= self._remove_expired_copies(recovery, missing, at)
         del self._recoveries[name]
-        copies = self._copies.ready_in_queue(name)
-        # A copy that has only just entered may not be counted yet.
-        entered = sum(self._stopped_at < copy.since < counts.asked_at - GRACE_S for copy in copies)
+        # A copy that has only just entered may not be counted yet, and one that the board has taken
+        # for expired may have been lost instead.
+        entered = sum(
+            self._stopped_at < copy.since < counts.asked_at - GRACE_S and not copy.has_failed
+            for copy in self._copies.ready_in_queue(name)
+        )
         self._report(recovery, missing, counts.ready[name] - entered, at)
+
+    def _remove_expired_copies(self, recovery: _Recovery, missing: int, at: float) -> int:
+        """Report the copies whose time has run out, and return their number."""
+        copies = self._copies.ready_in_queue(recovery.queue.name)
+        expiries = {c: found for c in copies if (found := self._explain_expiry(c, recovery, at))}
+        volatile = sum(self.may_have_lost(copy) for copy in copies if copy not in expiries)
+        # The count may lack the expired copies after a cut, or the volatile ones after a restart.
+        is_ambiguous = volatile > 0 and missing < volatile + len(expiries)
+        for copy, expiry in expiries.items():
+            # A message with an expiration of its own stays until it reaches the queue's head.
+            recovery.is_exact &= not (is_ambiguous or copy.expires_s)
+            departure = _explain_doubt(copy) if is_ambiguous else expiry
+            self._state.dead_letter_or_drop(copy, departure, at)
+        return len(expiries)
 
     def _explain_expiry(
         self, copy: MessageCopy, recovery: _Recovery, at: float
@@ -198,9 +211,9 @@ class RestartAuditor:
         topology = self._state.topology
         if not self.may_have_lost(copy):
             return departures.build_expiry(topology, copy, at)
-        # A restart has lost it, but after a cut in the network it is in another queue.
+        # A restart has lost it, but after a cut in the network it has expired.
         expiry = departures.build_expiry(topology, copy, recovery.differs_since)
-        return _explain_doubt(copy) if expiry and expiry.targets != () else None
+        return _explain_doubt(copy) if expiry else None
 
     def _report(self, recovery: _Recovery, missing: int, room: int, at: float) -> None:
         state = self._state
