@@ -232,6 +232,7 @@ def test_a_text_that_resembles_a_key_stays_whole_and_is_named(tmp_path, key, fie
         "opciones = * uno\n nota = 7",
         "haz = publicar\n con = email\nopciones = * uno\n nota = 7",
         "idea = Calcula:\n nota = 7\n y luego publica.",
+        "idea = Calcula:\n nota = 7\n con = pika.Connection(p)",
         "idea = Calcula:\n primero\n nota = 7",
     ],
 )

@@ -114,7 +114,7 @@ def parse(
             is_in_step = normalize(title) != normalize(HEADER_SECTION)
             below = next((lines[i] for i in range(position + 1, len(lines)) if lines[i].text), None)
             may_be_note = meant == NOTES and misspelt_notes and is_stray and is_in_step
-            if may_be_note and _stands_apart(line, value, below, keys):
+            if may_be_note and _stands_apart(line, value, below, keys if indented_keys else {}):
                 line.add_warning(f"{written} se lee como «{NOTES}», y no se proyecta")
                 value = MultilineValue([replace(line, text=rest.strip())])
                 stray_notes.append((sections[title], value))
