@@ -176,15 +176,25 @@ def test_a_followed_message_that_expires_hides_no_loss_in_the_queue_that_it_reac
     assert fates(wire)["transient"] in ((LOST, UNKNOWN) if has_expired else (LOST,))
 
 
-@pytest.mark.parametrize("level, expired_fate", [(1, UNKNOWN), (2, GONE)])
-def test_an_expired_message_that_waits_behind_the_head_explains_no_loss(level, expired_fate):
+@pytest.mark.parametrize("level, fate", [(1, LOST), (2, GONE)])
+def test_a_message_that_has_expired_at_the_head_leaves_no_doubt(level, fate):
+    wire = wire_with()
+    publish(wire, "expired", level, expires_s=5)
+    publish(wire, "behind", 2)
+    restart(wire)
+    count_until_certain(wire, 1)
+    assert fates(wire) == {"expired": fate, "behind": SURVIVED}
+
+
+@pytest.mark.parametrize("level", [1, 2])
+def test_an_expired_message_that_waits_behind_the_head_explains_no_loss(level):
     wire = wire_with()
     publish(wire, "head", 3)
     publish(wire, "lost", level)
     publish(wire, "expired", 2, expires_s=5)
     restart(wire)
     count_until_certain(wire, 2)
-    assert fates(wire) == {"head": SURVIVED, "lost": UNKNOWN, "expired": expired_fate}
+    assert fates(wire) == {"head": SURVIVED, "lost": UNKNOWN, "expired": UNKNOWN}
 
 
 @pytest.mark.parametrize("tenths_left", range(10, 17))
@@ -405,8 +415,9 @@ def test_generated_restarts_with_expiring_messages_get_no_wrong_verdict(ending):
         for number in range(draw.randint(0, 1)):
             broker.publish(f"later {number}")
         broker.count(15)
+        kept = {one.name for messages in broker.queues.values() for one in messages}
         for step in wire.steps:
             fate = step.reason or step.state
-            assert fate != (SURVIVED if step.message in lost else LOST), (seed, step.message)
+            assert step.message not in {SURVIVED: lost, LOST: kept}.get(fate, ()), seed
             seen.add(fate)
-    assert seen >= {SURVIVED, UNKNOWN} and (LOST in seen) == (ending == "kill")
+    assert seen >= {SURVIVED, LOST, UNKNOWN}

@@ -196,12 +196,14 @@ class RestartAuditor:
         expiries = {c: found for c in copies if (found := self._explain_expiry(c, recovery, at))}
         volatile = sum(self.may_have_lost(copy) for copy in copies if copy not in expiries)
         # The count may lack the expired copies after a cut, or the volatile ones after a restart.
-        is_ambiguous = volatile > 0 and missing < volatile + len(expiries)
-        for copy, expiry in expiries.items():
-            # A message with an expiration of its own stays until it reaches the queue's head.
-            recovery.is_exact &= not (is_ambiguous or copy.expires_s)
-            departure = _explain_doubt(copy) if is_ambiguous else expiry
-            self._state.dead_letter_or_drop(copy, departure, at)
+        is_certain = missing >= len(expiries) + volatile or not volatile
+        for copy in copies:
+            if copy in expiries:
+                recovery.is_exact &= is_certain
+                departure = expiries[copy] if is_certain else _explain_doubt(copy)
+                self._state.dead_letter_or_drop(copy, departure, at)
+            elif not self.may_have_lost(copy):
+                is_certain = False  # A queue drops an expired message only at its head.
         return len(expiries)
 
     def _explain_expiry(
@@ -211,9 +213,12 @@ class RestartAuditor:
         topology = self._state.topology
         if not self.may_have_lost(copy):
             return departures.build_expiry(topology, copy, at)
-        # A restart has lost it, but after a cut in the network it has expired.
         expiry = departures.build_expiry(topology, copy, recovery.differs_since)
-        return _explain_doubt(copy) if expiry else None
+        if not expiry:
+            return None
+        # A restart has lost it, but after a cut in the network it may be in another queue.
+        is_gone = expiry.targets == ()
+        return _explain_loss(copy, recovery, False) if is_gone else _explain_doubt(copy)
 
     def _report(self, recovery: _Recovery, missing: int, room: int, at: float) -> None:
         state = self._state
