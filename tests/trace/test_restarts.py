@@ -197,6 +197,19 @@ def test_an_expired_message_that_waits_behind_the_head_explains_no_loss(level):
     assert fates(wire) == {"head": SURVIVED, "lost": UNKNOWN, "expired": UNKNOWN}
 
 
+@pytest.mark.parametrize("has_priorities", [False, True])
+def test_the_first_followed_message_is_not_always_at_the_head(has_priorities):
+    wire = wire_with(arguments={"x-max-priority": 5} if has_priorities else {})
+    wire.count(q=int(not has_priorities))
+    publish(wire, "expired", 3, expires_s=5)
+    if has_priorities:
+        publish(wire, "urgent", 3)
+    publish(wire, "lost", 2)
+    restart(wire)
+    count_until_certain(wire, 2)
+    assert (fates(wire)["expired"], fates(wire)["lost"]) == (UNKNOWN, UNKNOWN)
+
+
 @pytest.mark.parametrize("tenths_left", range(10, 17))
 def test_a_message_that_is_about_to_expire_explains_no_loss(tenths_left):
     wire = wire_with_retry_queue()

@@ -192,18 +192,23 @@ class RestartAuditor:
 
     def _remove_expired_copies(self, recovery: _Recovery, missing: int, at: float) -> int:
         """Report the copies whose time has run out, and return their number."""
-        copies = self._copies.ready_in_queue(recovery.queue.name)
+        queue = recovery.queue
+        copies = self._copies.ready_in_queue(queue.name)
         expiries = {c: found for c in copies if (found := self._explain_expiry(c, recovery, at))}
         volatile = sum(self.may_have_lost(copy) for copy in copies if copy not in expiries)
         # The count may lack the expired copies after a cut, or the volatile ones after a restart.
-        is_certain = missing >= len(expiries) + volatile or not volatile
+        is_covered = missing >= len(expiries) + volatile or not volatile
+        # A message with an expiration of its own stays until it reaches the queue's head.
+        has_unfollowed = self._state.ready[queue.name] + recovery.surplus > len(copies)
+        is_at_head = not (has_unfollowed or "x-max-priority" in queue.arguments)
         for copy in copies:
             if copy in expiries:
+                is_certain = is_covered and (is_at_head or not copy.expires_s)
                 recovery.is_exact &= is_certain
                 departure = expiries[copy] if is_certain else _explain_doubt(copy)
                 self._state.dead_letter_or_drop(copy, departure, at)
-            elif not self.may_have_lost(copy):
-                is_certain = False  # A queue drops an expired message only at its head.
+            else:
+                is_at_head &= self.may_have_lost(copy)
         return len(expiries)
 
     def _explain_expiry(
