@@ -97,12 +97,16 @@ def test_losses_say_al_menos_in_a_queue_whose_messages_were_not_all_followed(own
         channel.confirm_delivery()  # so they come slowly enough to be followed
         for number in range(too_many):
             channel.basic_publish("", "pedidos", f"Otro pedido {number}")
-    expect(box(page, "antiguos")).to_contain_text("14 listos")
+    expect(box(page, "tienda")).to_contain_text(f"{too_many} confirmados")
     expect(box(page, "pedidos")).to_contain_text(f"{too_many} listos")
+    # Only a count can show this message, and a count from after the burst is exact.
+    with own_kit.channel() as channel:
+        channel.basic_publish("", "antiguos", "Sin el tablero")
+    expect(box(page, "antiguos")).to_contain_text("15 listos")
     restart_broker(student)
     assert own_kit.depth("antiguos") == own_kit.depth("pedidos") == 0
     expect(box(page, "antiguos").locator(".note > *")).to_have_text(
-        ["14 antes del reinicio, 0 después", "al menos 7 perdidos"]
+        ["15 antes del reinicio, 0 después", "al menos 7 perdidos"]
     )
     # Messages that are published before the board knows their queue are followed beyond the limit.
     bounds = [f"al menos {count}" for count in range(MAX_COPIES_PER_QUEUE, too_many + 1)]

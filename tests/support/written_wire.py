@@ -48,6 +48,7 @@ class WrittenWire:
     def __init__(self, topology: Topology | None = None) -> None:
         self.at = 1000.0
         self.steps: list[Step] = []
+        self.snapshots: list[Snapshot] = []
         self.tracker = MessageTracker("/", self._on_entry)
         self.processes = self.tracker.state.processes
         self._last_tag: dict[int, int] = {}  # By connection.
@@ -59,7 +60,7 @@ class WrittenWire:
         if isinstance(entry, Step):
             self.steps.append(entry)
         else:
-            self.last_snapshot = entry
+            self.snapshots.append(entry)
 
     def handle(self, event_type: type[WireEvent], connection: int, *args, **kwargs) -> None:
         self.at += EVENT_INTERVAL_S
@@ -70,7 +71,7 @@ class WrittenWire:
     def snapshot(self, later_s: float = 0) -> Snapshot:
         """Return what the page would show now, or this much later."""
         self.tracker.state.emit_snapshot(self.at + later_s)
-        return self.last_snapshot
+        return self.snapshots[-1]
 
     def history(self, copy: str) -> list[str]:
         """Return the states that a copy went through."""

@@ -269,6 +269,28 @@ def test_a_count_that_has_overtaken_a_publish_does_not_count_it_twice(after, fat
     assert (fates(wire), restart_counts(wire)) == ({"a": fate}, ())
 
 
+@pytest.mark.parametrize("is_queue_gone", [False, True])
+@pytest.mark.parametrize(
+    "older, is_overtaken, is_partial", [(0, False, False), (7, False, True), (7, True, True)]
+)
+def test_the_lost_copies_are_a_total_only_if_no_other_message_can_be_lost(
+    older, is_overtaken, is_partial, is_queue_gone
+):
+    wire = wire_with()
+    publisher, sent_at = wire.connect("tienda"), wire.at
+    wire.count(q=older)
+    if not is_overtaken:
+        sent_at = wire.at
+    wire.tracker.handle(Published(sent_at, publisher, 1, Message("a", "", "q"), False, 0), wire.at)
+    restart(wire)
+    if is_queue_gone:
+        wire.set_topology(Topology([]))
+    else:
+        count_until_certain(wire, 0)
+    assert fates(wire) == {"a": LOST}
+    assert any("q" in snapshot.crowded_queues for snapshot in wire.snapshots) == is_partial
+
+
 @pytest.mark.parametrize("durable", [False, True])
 def test_a_queue_that_does_not_come_back_has_lost_its_copies(durable):
     wire = wire_with(durable=durable)
