@@ -291,6 +291,16 @@ def test_the_lost_copies_are_a_total_only_if_no_other_message_can_be_lost(
     assert any("q" in snapshot.crowded_queues for snapshot in wire.snapshots) == is_partial
 
 
+def test_an_inexact_count_leaves_open_the_losses_of_a_queue_without_copies():
+    wire = WrittenWire(Topology([BrokerQueue(name, kind="classic") for name in "qr"]))
+    publisher, sent_at = wire.connect("tienda"), wire.at
+    wire.count(q=7, r=0)
+    wire.tracker.handle(Published(sent_at, publisher, 1, Message("a", "", "r"), False, 0), wire.at)
+    restart(wire)
+    count_until_certain(wire, 0, r=0)
+    assert any("q" in snapshot.crowded_queues for snapshot in wire.snapshots)
+
+
 @pytest.mark.parametrize("durable", [False, True])
 def test_a_queue_that_does_not_come_back_has_lost_its_copies(durable):
     wire = wire_with(durable=durable)

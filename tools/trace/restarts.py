@@ -89,7 +89,7 @@ class RestartAuditor:
                 is_watched &= earlier[name].is_watched
                 is_exact &= earlier[name].is_exact
             before = max(expected if is_exact else 0, len(self._copies.ready_in_queue(name)))
-            if before and state.topology.has_exact_count(name):
+            if (before or expected) and state.topology.has_exact_count(name):
                 surplus = before - state.ready[name]
                 self._recoveries[name] = _Recovery(queue, before, surplus, is_watched, is_exact)
         state.restart_counts = dict.fromkeys(self._recoveries, ())
@@ -142,7 +142,7 @@ class RestartAuditor:
             self.forget(name)
             if recovery and name not in state.topology.omitted:
                 copies = self._copies_from_before_the_stop(name)
-                self._note_unfollowed_losses(recovery, recovery.before, len(copies), at)
+                self._note_unfollowed_losses(recovery, recovery.before - len(copies), at)
                 for copy in copies:
                     state.dead_letter_or_drop(copy, _explain_loss(copy, recovery, True), at)
 
@@ -229,7 +229,7 @@ class RestartAuditor:
         state = self._state
         name = recovery.queue.name
         fates = _decide_fates(self._copies_from_before_the_stop(name), recovery, missing, room)
-        self._note_unfollowed_losses(recovery, missing, list(fates.values()).count(LOST), at)
+        self._note_unfollowed_losses(recovery, missing - list(fates.values()).count(LOST), at)
         for copy, fate in fates.items():
             if fate == SURVIVED:
                 state.emit_log_step(copy, sentences.describe_restart_survival(name), at, SURVIVED)
@@ -242,11 +242,9 @@ class RestartAuditor:
         copies = self._copies.ready_in_queue(queue)
         return [copy for copy in copies if copy.since <= self._stopped_at]
 
-    def _note_unfollowed_losses(
-        self, recovery: _Recovery, missing: int, lost_copies: int, at: float
-    ) -> None:
+    def _note_unfollowed_losses(self, recovery: _Recovery, count: int, at: float) -> None:
         """Tell the page, before it counts the lost copies, that they may not be all."""
-        if missing > lost_copies or (lost_copies and not recovery.is_exact):
+        if count > 0 or not recovery.is_exact:
             self._state.unfollowed_losses.add(recovery.queue.name)
             self._state.emit_snapshot(at)
 
