@@ -1,5 +1,5 @@
 # Los scripts del kit, para  docker compose --profile services up --build
-FROM python:3.13-slim
+FROM python:3.15-slim
 
 WORKDIR /kit
 COPY requirements.txt .

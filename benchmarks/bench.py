@@ -19,7 +19,6 @@ import platform
 import re
 import sqlite3
 import statistics
-import sys
 import tempfile
 import time
 import uuid
@@ -59,7 +58,7 @@ from ecomarket.events import Event, new_id, user_created
 from ecomarket.outbox import Outbox
 from ecomarket.state.ledger import Ledger
 from events_publisher_levels import level_3_confirmed
-from terminal.config import ROOT, KitError
+from terminal.config import ROOT
 from tools.brokers import discovery
 from tools.brokers.node import Node
 from tools.brokers.probes import answers_amqp
@@ -296,12 +295,6 @@ def main(parts: list[str], rounds: int, quick: bool, out: Path, yes: bool) -> in
     if "outbox" in parts and "backlog" not in parts:  # its second half, which needs no peers
         parts = [*parts, "backlog"]
     beside_peers = any(hasattr(race, part) for part in parts)
-    if beside_peers and sys.version_info < (3, 11):
-        alone = ", ".join(part for part in PARTS if not hasattr(race, part))
-        raise KitError(
-            "Las bibliotecas con las que se compara el kit piden Python 3.11 o más"
-            f" nuevo; sin ellas se mide {alone}."
-        )
     discovery.stop_it_on_signals()
     discovery.require_server(yes)
     with (

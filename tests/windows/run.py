@@ -4,7 +4,7 @@
     python tests/windows/run.py ARGUMENTS…       pytest with these
 
 They run in a copy of the kit, which gets a .venv of Windows. .ci/windows-python installs Wine and
-that Python at its first call.
+that Python at its first call. That Python is 3.14, so the copy admits it.
 """
 
 import os
@@ -33,6 +33,7 @@ def on_linux(*arguments: str) -> int:
         copy = shutil.copytree(
             ROOT, Path(folder, "mi código"), ignore=shutil.ignore_patterns(*NOT_COPIED)
         )
+        admit_python_3_14(copy)
         with new_node(create_shared_node_folder(), stock=True) as node:
             settings = os.environ | {SHARED_NODE: f"Z:{node.folder}"}
             settings.pop("PYTHONDONTWRITEBYTECODE", None)  # each start would compile the library
@@ -41,6 +42,14 @@ def on_linux(*arguments: str) -> int:
             return subprocess.call(
                 [WINDOWS_PYTHON, "tests/windows/run.py", *arguments], cwd=copy, env=settings
             )
+
+
+def admit_python_3_14(kit: Path) -> None:
+    for name, old, new in (
+        ("terminal/__init__.py", "OLDEST_PYTHON = 3, 15", "OLDEST_PYTHON = 3, 14"),
+        ("pyproject.toml", '">=3.15"', '">=3.14"'),
+    ):
+        (kit / name).write_text((kit / name).read_text("utf-8").replace(old, new), "utf-8")
 
 
 def on_windows(*arguments: str) -> int:
