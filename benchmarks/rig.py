@@ -14,7 +14,7 @@ from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager
 from datetime import datetime
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from terminal import cli, config, console
 from benchmarks import report
@@ -49,8 +49,6 @@ EVENTS = 30_000  # per round: a script's start-up takes at most a tenth of the t
 TIMEOUT_S = 900
 POLL_S = 0.05
 
-T = TypeVar("T")
-
 
 class BenchError(config.KitError):
     """A measurement that is not valid."""
@@ -84,7 +82,7 @@ class Bench:
         self.body.write_bytes(encode(user_created("Juan", "juan@eco.com")))
         self.on_channel(lambda channel: declare(channel, self.settings))
 
-    def on_channel(self, work: Callable[[Any], T]) -> T:
+    def on_channel[T](self, work: Callable[[Any], T]) -> T:
         with connect(self.settings) as connection:
             return work(connection.channel())
 
@@ -112,7 +110,7 @@ class Bench:
             self.started.append(Supervised([*program], self.environment, config.ROOT, target, log))
         return self.started[-1].process
 
-    def __enter__(self) -> "Bench":
+    def __enter__(self) -> Bench:
         return self
 
     def __exit__(self, *_: object) -> None:

@@ -60,7 +60,7 @@ def main() -> None:
         signups.print_stored(event, 0)
         try:
             publish(event)
-        except (NotConfirmed, pika.exceptions.AMQPError, OSError):
+        except NotConfirmed, pika.exceptions.AMQPError, OSError:
             return 503, {}
         return 201, {"user_id": event.user_id, "event_id": event.id}
 

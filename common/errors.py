@@ -8,9 +8,7 @@ with which a script should exit after it, mostly as in sysexits.h.
 from bdb import BdbQuit
 from traceback import walk_tb
 from types import AsyncGeneratorType, CoroutineType, GeneratorType
-from typing import TypeVar
 
-Result = TypeVar("Result")
 # A call that returns one of these types has not run the body of its function.
 _LAZY_RESULT_TYPES = {CoroutineType, GeneratorType, AsyncGeneratorType}
 
@@ -137,7 +135,7 @@ class ChannelLost(ConnectionError):
         self.about = about
 
 
-def require_result(result: Result) -> Result:
+def require_result[Result](result: Result) -> Result:
     """Return the result of a call to one of the program's functions, such as a handler.
 
     Raises FatalError if the function is async or a generator. Its body has not run then, and an ack

@@ -8,7 +8,7 @@ can drop a replay that still has it (docs/facts.md, broker 6).
 import re
 import uuid
 from contextlib import suppress
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from typing import Any
 
 import pika
@@ -236,7 +236,7 @@ def cut(text: str, most: int = ERROR_BYTES) -> str:
 
 def now() -> str:
     """Return the current time as the headers have it: RFC 3339 in UTC, with milliseconds."""
-    return datetime.now(timezone.utc).isoformat(timespec="milliseconds").replace("+00:00", "Z")
+    return datetime.now(UTC).isoformat(timespec="milliseconds").replace("+00:00", "Z")
 
 
 def _positive(value: object, default: int) -> int:

@@ -117,7 +117,7 @@ class Database:
         if self._file:
             self._file.record_file_identity()
 
-    def __enter__(self) -> "Database":
+    def __enter__(self) -> Database:
         self._checkpoint()
         threading.Thread(target=self._checkpoint_until_closed, daemon=True).start()
         return self

@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 from functools import cache
 from http.client import HTTPException
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 from urllib.parse import quote
 
 from terminal.broker import safe_deletion
@@ -31,8 +31,6 @@ API_ERRORS = (
     re.error,
 )  # fmt: skip
 
-Answer = TypeVar("Answer")
-
 
 @dataclass(frozen=True)
 class ManagementClient:
@@ -47,7 +45,7 @@ class ManagementClient:
     @classmethod
     def for_url(
         cls, url: str, address: str = "", ca_file: Path | None = None, timeout_s: float = TIMEOUT_S
-    ) -> "ManagementClient":
+    ) -> ManagementClient:
         """Return a client with the login of an AMQP URL."""
         broker = BrokerUrl(url)
         return cls(
@@ -55,7 +53,7 @@ class ManagementClient:
         )
 
     @classmethod
-    def for_settings(cls, settings: ScriptSettings, url: str = "") -> "ManagementClient":
+    def for_settings(cls, settings: ScriptSettings, url: str = "") -> ManagementClient:
         """Return a client for one URL of the settings, by default the first."""
         return cls.for_url(url or settings.urls[0], settings.management_url, settings.ca_file)
 
@@ -110,7 +108,7 @@ class NoApiAnswers(Exception):
         self.error = error
 
 
-def ask_any_api(
+def ask_any_api[Answer](
     settings: ScriptSettings, question: Callable[[ManagementClient, str], Answer]
 ) -> Answer:
     """Return question(client, vhost) for the first URL at which it raises none of API_ERRORS.

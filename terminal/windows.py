@@ -59,7 +59,7 @@ def is_terminal(stream: Any, with_colours: bool = False) -> bool:
     With `with_colours`, also enable escape codes, and return False if the terminal has none."""
     try:
         stream.fileno()
-    except (OSError, AttributeError):
+    except OSError, AttributeError:
         # In IDLE a person reads and types, but escape codes are shown as text.
         return stream.isatty() and not with_colours
     with suppress(OSError):  # The stream may have no Windows handle.

@@ -81,7 +81,7 @@ class TerminalGroup:
     def run_script(self, command: str) -> None:
         assert self.start_script(command, "").wait(WAIT_S) == 0, command
 
-    def __enter__(self) -> "TerminalGroup":
+    def __enter__(self) -> TerminalGroup:
         return self
 
     def __exit__(self, *_: object) -> None:

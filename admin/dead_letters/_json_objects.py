@@ -98,7 +98,7 @@ def read_objects(stream: BinaryIO) -> Iterator[tuple[int, Any, Any]]:
             try:
                 fields = _parse_next(window)
                 exact, end = _exact_json.DECODER.raw_decode(window.text, window.at)
-            except (ValueError, RecursionError):  # thousands of digits or of levels
+            except ValueError, RecursionError:  # thousands of digits or of levels
                 raise BadLine(window.line, NO_EXPORT) from None
             except MemoryError:
                 raise BadLine(window.line, "no cabe en la memoria") from None

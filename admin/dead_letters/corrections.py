@@ -220,7 +220,7 @@ def _says_the_same(value: Any, original: Any) -> bool:
     if isinstance(original, list | dict) and isinstance(value, str):
         try:  # A spreadsheet has JSON in a cell.
             return _says_the_same(json.loads(value), original)
-        except (ValueError, RecursionError):  # PowerShell writes so what lies below its -Depth.
+        except ValueError, RecursionError:  # PowerShell writes so what lies below its -Depth.
             return value.startswith(("@{", "System."))
     if isinstance(original, list):
         items = value if isinstance(value, list) else [value]  # PowerShell unwraps a single item.

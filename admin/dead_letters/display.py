@@ -2,14 +2,14 @@
 
 import itertools
 import json
-from datetime import date, datetime, timezone
+from datetime import UTC, date, datetime
 
 from terminal import console
 from common.history import EDITED, journey_of, kept_headers
 from ecomarket.dead_letters import DeadLetter
 
 SHOWN = 2000  # characters of a body or of headers, with --full
-UNKNOWN_TIME = datetime.fromtimestamp(0, timezone.utc)
+UNKNOWN_TIME = datetime.fromtimestamp(0, UTC)
 HEADING = (
     " Con su historial: --full.\n"
     "hora     id       usuario         consumidor ×  error (×: intentos)"
@@ -130,5 +130,5 @@ def _to_local_time(text: str) -> datetime:
     """Convert a time that now() wrote to local time. Return UNKNOWN_TIME for any other text."""
     try:
         return datetime.fromisoformat(text.replace("Z", "+00:00")).astimezone()
-    except (ValueError, OverflowError, OSError):  # Windows raises OSError for a time before 1970.
+    except ValueError, OverflowError, OSError:  # Windows raises OSError for a time before 1970.
         return UNKNOWN_TIME

@@ -14,7 +14,7 @@ import zlib
 from collections import Counter
 from collections.abc import Iterable
 from contextlib import suppress
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from pathlib import Path
 
 import pika
@@ -71,7 +71,7 @@ def normalize_time(time: str) -> str:
         with suppress(ValueError, OverflowError):
             zone = "+00:00" if zone in ("", "Z") else f"{zone[:3]}:{zone[-2:]}"
             moment = datetime.fromisoformat(f"{clock}.{decimals[:3]:0<3}{zone}")
-            return as_text(moment.astimezone(timezone.utc))
+            return as_text(moment.astimezone(UTC))
     return time
 
 
@@ -95,7 +95,7 @@ def write(target: Path, letters: Iterable[DeadLetter]) -> int:
         if os.path.lexists(target):  # since the script looked
             raise KitError(f"{target} ya existe: elige otro nombre.")
         draft.replace(target)
-    except (ConnectionError, TimeoutError):  # of the broker, while the messages are read
+    except ConnectionError, TimeoutError:  # of the broker, while the messages are read
         raise
     except OSError as error:
         raise ConfigError(
@@ -180,7 +180,7 @@ def _parse_body_if_lossless(dead_letter: DeadLetter) -> dict | None:
     try:
         text = dead_letter.body.decode()
         body = _decode_with_safe_integers(text)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None
     return body if isinstance(body, dict) and not _SURROGATE_ESCAPE.search(text) else None
 
@@ -195,7 +195,7 @@ def _survives_json_round_trip(body: str) -> bool:
     try:
         json.loads(body.removeprefix("\ufeff"), object_pairs_hook=reject_duplicate_keys)
         return _scalars_survive_round_trip(_exact_json.loads(body))
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return False
 
 

@@ -3,12 +3,9 @@
 import itertools
 from argparse import Namespace
 from collections.abc import Iterator
-from typing import TypeVar
 
 from terminal import cli, console
 from ecomarket.dead_letters import DeadLetter, DeadLetters
-
-T = TypeVar("T")
 
 
 def chosen(
@@ -38,7 +35,7 @@ def matching(
         )
 
 
-def limited(
+def limited[T](
     items: Iterator[T], dead_letters: DeadLetters, options: Namespace, every: bool = False
 ) -> Iterator[T]:
     """Apply --rate and, unless `every` is true, --limit."""

@@ -159,7 +159,7 @@ class Inspection:
         others = other_queues.find(self._settings, bindings.queues, list(listed.values()))
         return findings + [queue.as_finding() for queue in others]
 
-    def _check_bindings(self, bindings: "_ExchangeBindings") -> list[Finding]:
+    def _check_bindings(self, bindings: _ExchangeBindings) -> list[Finding]:
         findings = []
         for name in [name for name in self._settings.queues if name in self.counts]:
             if keys := bindings.missing_keys(name):

@@ -4,7 +4,7 @@ It has no asynchronous confirms: https://github.com/eandersson/amqpstorm/issues/
 Based on its examples/simple_publisher_confirms.py and examples/simple_consumer.py.
 """
 
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 
 import work
 from amqpstorm import UriConnection
@@ -16,7 +16,7 @@ def publish(url, outbox):
         for event_id, body in outbox.events():
             properties = {
                 "content_type": "application/cloudevents+json", "message_type": "UsuarioCreado",
-                "app_id": "ecomarket", "timestamp": datetime.now(timezone.utc),
+                "app_id": "ecomarket", "timestamp": datetime.now(UTC),
                 "message_id": event_id, "delivery_mode": 2}
             # Raises AMQPMessageError if the message is returned; False if it is refused.
             if not channel.basic.publish(body, "", "user_events", properties, mandatory=True):

@@ -27,7 +27,7 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from functools import partial
-from typing import Any, NoReturn, TypeVar
+from typing import Any, NoReturn, Self, TypeVar
 
 import pika
 
@@ -64,14 +64,13 @@ NO_VERB = "a delivery was not settled: call basic_ack, retry or dead_letter"
 CALL_ORDER = "call once() one time for a delivery, then settle it; a handler raises its failure"
 _READY_FOR_ONCE = State.RECEIVED, State.SKIPPED, State.FAILED
 
-Self = TypeVar("Self", bound="Subscriber")
 Result = TypeVar("Result")
 _Handler = Callable[[Any, Any], Result]  # handler(event, database)
 _BeforeHook = Callable[[Any], object] | None  # before(event)
 
 log = logging.getLogger(__name__)
 # The subscribers that are in their `with` block or their loop.
-_active_subscribers: set["Subscriber"] = set()
+_active_subscribers: set[Subscriber] = set()
 
 
 class Subscriber:
@@ -699,7 +698,7 @@ class Subscriber:
 
     # ------------------------------------------------------------ the `with` block
 
-    def __enter__(self: Self) -> Self:
+    def __enter__(self) -> Self:
         _active_subscribers.add(self)
         return self
 

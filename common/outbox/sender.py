@@ -132,7 +132,7 @@ class OutboxSender:
         self._woken = InterruptibleEvent()
         self._stopped_at = math.inf  # when stop() was first called, by time.monotonic()
 
-    def __enter__(self) -> "OutboxSender":
+    def __enter__(self) -> OutboxSender:
         """Start sending on a thread, and return the sender. The thread logs each error and tries
         again, also after one at which run() would end."""
         self._reset()

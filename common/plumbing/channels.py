@@ -7,7 +7,7 @@ import time
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 import pika
 from pika.adapters.thread_safe_connection import Channel as Channel
@@ -26,7 +26,6 @@ WAITS = (
     "exchange_bind", "exchange_unbind",
 )  # fmt: skip
 
-_Answer = TypeVar("_Answer")
 log = logging.getLogger(__name__)
 
 if [int(part) for part in re.findall(r"\d+", pika.__version__)] < [1, 5, 2]:
@@ -104,9 +103,9 @@ def open_channel(connection: pika.Connection, *arguments: Any, **more: Any) -> C
     return channel
 
 
-def request(
-    connection: pika.Connection, method: Callable[..., _Answer], /, *args: Any, **kwargs: Any
-) -> _Answer:
+def request[Answer](
+    connection: pika.Connection, method: Callable[..., Answer], /, *args: Any, **kwargs: Any
+) -> Answer:
     """Call a method of pika, and wait for the broker's answer for as long as bytes move.
 
     A timeout that the caller gives is a deadline, as in pika.

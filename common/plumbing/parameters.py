@@ -37,7 +37,7 @@ def parameters(url: str, ca_file: Path | None, **more: Any) -> pika.URLParameter
     tls = tls_of(url, ca_file)
     try:
         url_parameters = pika.URLParameters(url)
-    except (ValueError, TypeError, IndexError):
+    except ValueError, TypeError, IndexError:
         # pika's error is left out because its text may quote the password.
         raise errors.ConfigError(INVALID_URL, "settings") from None
     if (path := urlsplit(url).path).startswith("//"):

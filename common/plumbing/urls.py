@@ -81,7 +81,7 @@ def options_of(url: str) -> dict[str, Any]:
             options[name] = OPTIONS[name](text)
             if text.startswith("-"):
                 raise ValueError("no option is negative")
-        except (ValueError, TypeError, SyntaxError):
+        except ValueError, TypeError, SyntaxError:
             raise ConfigError(f"the value of {name} in a URL is not valid", "settings") from None
     return options
 

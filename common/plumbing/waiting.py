@@ -5,11 +5,10 @@ from collections import deque
 from collections.abc import Callable
 from concurrent.futures import Future, wait
 from contextlib import suppress
-from typing import Any, TypeVar
+from typing import Any
 
 # A long wait is made of waits of this length, and notices Ctrl-C or a stop between them.
 POLL_S = 0.1
-Result = TypeVar("Result")
 
 
 def never() -> bool:
@@ -17,7 +16,7 @@ def never() -> bool:
     return False
 
 
-def in_background(call: Callable[[], Result]) -> "Future[Result]":
+def in_background[Result](call: Callable[[], Result]) -> Future[Result]:
     """Start the call on a daemon thread, and return the Future of its result."""
     future: Future[Result] = Future()
 
@@ -31,7 +30,7 @@ def in_background(call: Callable[[], Result]) -> "Future[Result]":
     return future
 
 
-def breakable(call: Callable[[], Result], give_up: Callable[[], bool] = never) -> Result:
+def breakable[Result](call: Callable[[], Result], give_up: Callable[[], bool] = never) -> Result:
     """Make a call that may block for long, and return its result or raise its error.
 
     On Windows, Ctrl-C does not interrupt pika's waits. So the call runs on another thread, while

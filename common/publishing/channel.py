@@ -152,7 +152,7 @@ class ConfirmedChannel:
         self.unanswered.clear()
         self._finalizer.detach()
 
-    def __enter__(self) -> "ConfirmedChannel":
+    def __enter__(self) -> ConfirmedChannel:
         """Return the channel itself."""
         return self
 
@@ -162,7 +162,7 @@ class ConfirmedChannel:
             self._abandon_all()
         try:
             self.close()
-        except (NotConfirmed, BrokerRefuses):
+        except NotConfirmed, BrokerRefuses:
             if not isinstance(error, Exception):  # It must not hide the error of the block.
                 raise
 
@@ -524,7 +524,7 @@ class ConfirmedChannel:
         return NotConfirmed(f"the broker at {address} has not confirmed message {ids}", TIMEOUT)
 
 
-def _repeat(method: "weakref.WeakMethod[Callable[[], bool]]") -> None:
+def _repeat(method: weakref.WeakMethod[Callable[[], bool]]) -> None:
     """Call the method until it returns False, or until nothing else refers to its object."""
     time.sleep(_BACKGROUND_S)
     # method() returns None once its object is garbage-collected, and never() then ends the loop.

@@ -9,7 +9,7 @@ publish_again(). If the broker has returned it, it goes through AWAITS_QUEUE fir
 import time
 import uuid
 from collections.abc import Set
-from enum import Enum
+from enum import StrEnum
 from threading import Event
 from typing import Any
 
@@ -28,7 +28,7 @@ TIMEOUT = "timeout"
 """The answer to a message for which the wait has ended. The broker may or may not have it."""
 
 
-class PublishState(str, Enum):
+class PublishState(StrEnum):
     """The state of a message that is published with confirms."""
 
     NEW = "new"  # It is not yet in the outbox, nor in the ConfirmLoop.
@@ -140,9 +140,7 @@ class Message:
         self.error: Exception | None = None  # The error that has ended it with TIMEOUT, if any.
 
     @classmethod
-    def of_event(
-        cls, exchange: str, key: str, body: bytes, id: str, **properties: Any
-    ) -> "Message":
+    def of_event(cls, exchange: str, key: str, body: bytes, id: str, **properties: Any) -> Message:
         """Return a persistent, mandatory message that the loop resends until a queue has it.
 
         It begins at its first attempt, even if the headers of a failed event were passed on."""
@@ -235,7 +233,7 @@ class OutboxEntry(tuple[str, bytes]):
     message: Message
 
     @classmethod
-    def from_message(cls, message: Message) -> "OutboxEntry":
+    def from_message(cls, message: Message) -> OutboxEntry:
         entry = cls((message.outbox_id, message.body))
         entry.message = message
         return entry

@@ -46,7 +46,7 @@ class _Script(NamedTuple):
                     return number
         return 0
 
-    def is_beside(self, other: "_Script") -> bool:
+    def is_beside(self, other: _Script) -> bool:
         """Return whether the other script has another file, which still exists."""
         return self.file != other.file and (ROOT / other.file).exists()
 

@@ -1,10 +1,10 @@
 """The time of an event: RFC 3339, in whatever zone its publisher wrote."""
 
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta, timezone
 
 from common.history import now
 
-_EPOCH = datetime(1970, 1, 1, tzinfo=timezone.utc)
+_EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 # A larger timestamp is in milliseconds, as from JavaScript's Date.now(). In seconds, it would be
 # after the year 5138.
 _MILLISECONDS_THRESHOLD = 10**11
@@ -33,14 +33,14 @@ def of_number(value: object) -> str:
 def clock_seconds(time: str) -> int:
     """Return the date and time as they are written, without their zone, in seconds since 1970."""
     seconds = int(time[17:19]) if time[16] == ":" else 0
-    return int(_parse_without_seconds(time).replace(tzinfo=timezone.utc).timestamp()) + seconds
+    return int(_parse_without_seconds(time).replace(tzinfo=UTC).timestamp()) + seconds
 
 
 def local_day(time: str) -> str:
     """Return the date in this computer's zone. In Mexico, `2026-02-01T01:30:00Z` is 2026-01-31."""
     try:
         return _parse_without_seconds(time).astimezone().date().isoformat()
-    except (OverflowError, OSError, ValueError):  # the year 0 or, on Windows, one before 1970
+    except OverflowError, OSError, ValueError:  # the year 0 or, on Windows, one before 1970
         return written_day(time)
 
 

@@ -55,7 +55,7 @@ def _read_emails_to_import(maildir: Path, ledger: Ledger) -> Iterator[Email]:
     for folder in (maildir / "new", maildir / "cur"):  # A mail program moves what it shows to cur.
         try:
             names = os.listdir(folder)
-        except (FileNotFoundError, NotADirectoryError):
+        except FileNotFoundError, NotADirectoryError:
             continue
         except OSError as error:
             unreadable.append(f"{folder} ({console.reason(error)})")

@@ -4,13 +4,10 @@ A refusal closes the channel, so a question never goes on a channel that has oth
 """
 
 from collections.abc import Callable
-from typing import TypeVar
 
 from pika.exceptions import ChannelClosedByBroker
 
 from common.plumbing.channels import Channel, Connection
-
-Answer = TypeVar("Answer")
 
 
 class SpareChannel:
@@ -22,7 +19,7 @@ class SpareChannel:
         self._connection = connection
         self._channel: Channel | None = None
 
-    def ask(self, question: Callable[[Channel], Answer]) -> Answer | ChannelClosedByBroker:
+    def ask[Answer](self, question: Callable[[Channel], Answer]) -> Answer | ChannelClosedByBroker:
         """Return question(channel), or the broker's refusal. Raises one of LOST."""
         self._channel = self._channel or self._connection.channel()
         try:
@@ -36,7 +33,7 @@ class SpareChannel:
             self._channel.close()
 
 
-def ask(
+def ask[Answer](
     connection: Connection, question: Callable[[Channel], Answer]
 ) -> Answer | ChannelClosedByBroker:
     """Ask one question, and close its channel, which returns the messages that it has received."""

@@ -7,7 +7,7 @@ import re
 import socket
 import ssl
 from dataclasses import dataclass
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 from terminal import console
@@ -71,7 +71,7 @@ def read_greeting(url: str, ca_file: Path | None = None) -> Greeting:
                 expires_at = _certificate_expiry(connection)
             connection.sendall(AMQP_HEADER)
             frame = _read_method_frame(connection)
-    except (OSError, UnicodeError):
+    except OSError, UnicodeError:
         return Greeting()
     return Greeting(
         product=_extract_string_field(frame, b"product"),
@@ -110,7 +110,7 @@ def _certificate_expiry(connection: ssl.SSLSocket) -> datetime:
     assert certificate  # tls_of() always verifies it
     seconds = ssl.cert_time_to_seconds(str(certificate["notAfter"]))
     # On Windows, fromtimestamp() cannot convert the year 9999 of a certificate without an end.
-    return datetime(1970, 1, 1, tzinfo=timezone.utc) + timedelta(seconds=seconds)
+    return datetime(1970, 1, 1, tzinfo=UTC) + timedelta(seconds=seconds)
 
 
 def _read_method_frame(connection: socket.socket) -> bytes:

@@ -107,7 +107,7 @@ def _addresses_without_flag(chosen: Mapping[str, str], parts: Mapping[str, str])
     try:
         text = chosen.get("RABBITMQ_URL") or url_parts.url_of(parts)
         return addresses_of(_values.parse_urls(text))
-    except (ConfigError, ValueError):
+    except ConfigError, ValueError:
         return set()
 
 
@@ -129,7 +129,7 @@ def _parse(name: str, text: str, parse: Callable[[str], object]) -> object:
     except ConfigError as error:
         return InvalidSetting(str(error))
     # An SSLError is an OSError, and an unknown ~user raises RuntimeError.
-    except (ValueError, OSError, RuntimeError):
+    except ValueError, OSError, RuntimeError:
         # The value may be a URL given by mistake, with a password in it.
         can_be_shown = name in ("RETRY_DELAYS", "QUEUE_TYPE") and "@" not in text
         shown = f"={text[:60]!r}" * can_be_shown

@@ -112,7 +112,7 @@ class ScriptSettings(settings.Settings):
         keys = _topology.queue_binding_keys(queue)
         return keys if len(keys) > 1 else super().keys_of(queue)
 
-    def with_more_delays(self, *delays: float) -> "ScriptSettings":
+    def with_more_delays(self, *delays: float) -> ScriptSettings:
         """Return settings in which every queue also has these delays, and those of RETRY_DELAYS."""
         common = (*self.retry_delays, *delays)
         own = {queue: (*its_own, *common) for queue, its_own in self.own_delays.items()}

@@ -27,9 +27,9 @@ def as_teacher(urls: tuple[str, ...], folder: Path) -> tuple[str, ...]:
             urls = (BrokerUrl(stored["address"]).with_address(host, int(port)),)
         login = stored["teacher"]["user"], stored["teacher"]["password"]
         return tuple(BrokerUrl(url).with_login(*login) for url in urls)
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return urls
-    except (OSError, ValueError, TypeError, KeyError, AttributeError):
+    except OSError, ValueError, TypeError, KeyError, AttributeError:
         raise ConfigError(
             f"No se puede leer {file}, con las cuentas de la clase: python kit.py classroom show"
             " dice qué hacer."

@@ -3,7 +3,7 @@
 import sys
 import time
 from collections.abc import Callable, Mapping
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 
 from terminal.console._output import (
     is_json_mode,
@@ -34,7 +34,7 @@ def print_deliveries(consumer: str, deliveries: list) -> None:
         return print_json(
             *(
                 {
-                    "time": f"{datetime.now(timezone.utc):%Y-%m-%dT%H:%M:%S.%f}"[:-3] + "Z",
+                    "time": f"{datetime.now(UTC):%Y-%m-%dT%H:%M:%S.%f}"[:-3] + "Z",
                     "consumer": consumer,
                     "event_id": delivery.event_id,
                     "attempt": delivery.attempt,

@@ -14,7 +14,7 @@ def find_original_path(venv: Path) -> str:
         values = re.findall(r"^[^#\n]*\bVIRTUAL_ENV=(.+)$", text, re.MULTILINE)
         # A value with $ or % is computed when the script runs, as in a relocatable environment.
         paths = [_unquote(value) for value in values if not re.search("[$%]", value)]
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return ""
     if not paths or any(os.path.exists(path) and venv.samefile(path) for path in paths):
         return ""

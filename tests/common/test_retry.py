@@ -1,6 +1,6 @@
 """The pure functions that decide what happens to a failed event."""
 
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 
 import pika
 import pytest
@@ -102,7 +102,7 @@ PUBLISHERS = {
     "x-edited-at": FIRST,
     "weight": 1.5,
     "tags": ["a", None],
-    "sent": datetime(2026, 1, 31, tzinfo=timezone.utc),
+    "sent": datetime(2026, 1, 31, tzinfo=UTC),
     "expiration": "2027",
 }
 
@@ -147,7 +147,7 @@ def test_a_header_on_which_the_broker_would_act_again_stays_behind(name):
 
 @pytest.mark.parametrize(
     "value",
-    [float("nan"), 2**64, datetime(1960, 1, 1, tzinfo=timezone.utc), {"n" * 256: 1}, {"in": [{1}]}],
+    [float("nan"), 2**64, datetime(1960, 1, 1, tzinfo=UTC), {"n" * 256: 1}, {"in": [{1}]}],
 )
 def test_a_value_that_pika_cannot_write_is_left_out_and_the_others_stay(value):
     assert failed({"before": 1, "odd": value, "after": 2}) == failed({"before": 1, "after": 2})

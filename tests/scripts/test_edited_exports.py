@@ -2,7 +2,7 @@
 
 import json
 import tracemalloc
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from decimal import Decimal
 from unittest.mock import Mock
 
@@ -175,7 +175,7 @@ def test_a_rounded_number_whose_original_is_not_certain_is_refused(replayed, val
 def test_the_queue_gets_the_edit_with_the_other_values_and_the_headers_unchanged(kit, tmp_path):
     kit.declare()
     own = {"ratio": 0.1, "price": Decimal("1.10"), "n": int(HUGE), "raw": b"\xff"}
-    own["at"] = datetime(2026, 1, 2, tzinfo=timezone.utc)
+    own["at"] = datetime(2026, 1, 2, tzinfo=UTC)
     with kit.channel() as channel:
         channel.queue_declare("orders", durable=True)
     body = order(f"[{', '.join(VALUES)}]")
@@ -213,7 +213,7 @@ def test_edits_of_attributes_and_content_encoding_are_sent(kit, file):
     kit.declare()
     with kit.channel() as channel:
         channel.queue_declare("orders", durable=True)
-    kept = {"ce-time": datetime(2026, 1, 2, tzinfo=timezone.utc), "ce-n": int(HUGE), "own": 1}
+    kept = {"ce-time": datetime(2026, 1, 2, tzinfo=UTC), "ce-n": int(HUGE), "own": 1}
     headers = HEADERS | kept | {"ce-type": "Pedid", "CE-Subject": "x"}
     properties = pika.BasicProperties(headers=headers, content_encoding="deflate")
     kit.publish(b"{}", queue=DLQ, properties=properties)

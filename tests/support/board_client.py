@@ -69,7 +69,7 @@ class Page:
         assert "line" in reply, reply
         return reply["line"]
 
-    def listen(self, after: int | None = None, **headers: str) -> "Stream":
+    def listen(self, after: int | None = None, **headers: str) -> Stream:
         return Stream(self, after, headers)
 
 

@@ -70,7 +70,7 @@ class FirefoxPage:
     def inner_text(self, selector: str) -> str:
         return self.evaluate(f"document.querySelector({json.dumps(selector)}).innerText")
 
-    def in_new_tab(self) -> "FirefoxPage":
+    def in_new_tab(self) -> FirefoxPage:
         """Close the tab, and go on in an empty one."""
         handle = self.command("NewWindow", type="tab")["handle"]
         self.command("CloseWindow")

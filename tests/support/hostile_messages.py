@@ -36,6 +36,7 @@ MALFORMED = {
     "NaN": event_body(more=float("nan")),
     "Infinity": event_body(more=float("inf")),
     "a number": b"7",
+    "a number of 5,000 digits": event_body(more="@").replace(b'"@"', b"9" * 5000),
     "null": b"null",
     "a list": b"[" + event_body() + b"]",
     "a text": b'"hola"',

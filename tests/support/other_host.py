@@ -19,7 +19,7 @@ class OtherHost:
         self._ends: list[socket.socket] = []
         threading.Thread(target=self._accept, daemon=True).start()
 
-    def __enter__(self) -> "OtherHost":
+    def __enter__(self) -> OtherHost:
         return self
 
     def __exit__(self, *_: object) -> None:

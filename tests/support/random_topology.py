@@ -2,7 +2,7 @@
 
 import random
 from contextlib import contextmanager
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from decimal import Decimal
 
 TYPES = ["fanout", "direct", "topic", "headers"]
@@ -16,7 +16,7 @@ PLAIN_VALUES = ["a", b"a", "1", "", "ñ", "true", True, False, 1, 0, 2**40]
 ODD_VALUES = [
     *(None, "undefined", b"\xff", "rejected"),
     *(1.0, 1.5, Decimal("1"), Decimal("0.5"), Decimal("1.5"), Decimal("-1.5")),
-    datetime(1970, 1, 1, 0, 0, 1, tzinfo=timezone.utc),
+    datetime(1970, 1, 1, 0, 0, 1, tzinfo=UTC),
     *([], {}, [1], [True], ["a"], [b"a"], {"a": 1, "b": 2}, {"b": 2, "a": 1}),
 ]
 

@@ -13,7 +13,7 @@ import time
 from collections import Counter
 from contextlib import suppress
 from dataclasses import dataclass, replace
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from decimal import Decimal
 from pathlib import Path
 from queue import SimpleQueue
@@ -389,7 +389,7 @@ def test_each_step_of_a_message_is_an_event_with_all_its_fields(observed):
     headers = {
         "x-attempt": 2,
         "deep": {"list": [1, None, True, {"a": b"\xff"}]},
-        "when": datetime(2026, 1, 2, tzinfo=timezone.utc),
+        "when": datetime(2026, 1, 2, tzinfo=UTC),
         "price": Decimal("1.25"),
     }
     vhost = BrokerUrl(observed.kit.url).vhost

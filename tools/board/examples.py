@@ -132,7 +132,7 @@ class ExampleRunner:
                 http.request(method, path, content, {"Content-Type": "application/json"})
                 response = http.getresponse()
                 answer = json.load(response)
-        except (OSError, HTTPException, ValueError):
+        except OSError, HTTPException, ValueError:
             raise KitError("users_service.py no contesta: pulsa «Repetir».") from None
         if response.status >= 400:
             raise KitError(f"users_service.py contesta {response.status}: pulsa «Repetir».")

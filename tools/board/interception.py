@@ -31,7 +31,7 @@ ACTION_TIMEOUT_S = 5.0  # for the health check to notice what a button did
 START_TIMEOUT_S = 90.0
 
 
-def create_interceptor(yes: bool) -> "BrokerInterceptor":
+def create_interceptor(yes: bool) -> BrokerInterceptor:
     """Return an interceptor for the running broker, not yet attached. Raises NoBroker."""
     return BrokerInterceptor(find_for_board(yes))
 

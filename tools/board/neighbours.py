@@ -125,7 +125,7 @@ def _read_binding_destinations(settings: ScriptSettings) -> set[str]:
         return {binding["destination"] for binding in bindings}
     except HTTPError as error:
         return set() if error.code == 404 else {UNKNOWN_QUEUES}
-    except (OSError, HTTPException, ValueError, LookupError, TypeError):
+    except OSError, HTTPException, ValueError, LookupError, TypeError:
         return {UNKNOWN_QUEUES}
 
 

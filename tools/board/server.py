@@ -176,7 +176,7 @@ class BoardRequestHandler(BaseHTTPRequestHandler):
             )
         try:
             request = json.loads(self.rfile.read(length))
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             request = None
         if not isinstance(request, dict):
             raise RequestRefused(HTTPStatus.BAD_REQUEST, "La petición no es un objeto JSON.")

@@ -212,7 +212,7 @@ def published_port() -> int:
     """Return the port on which compose publishes AMQP. It differs while the board runs."""
     try:
         return int((STATE / PORT_FILE).read_text(encoding="utf-8"))
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return AMQP_PORT
 
 

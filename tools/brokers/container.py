@@ -107,7 +107,7 @@ class Container:
             return answers_amqp("127.0.0.1", self.port) and bool(
                 self.management.request("GET", "whoami")
             )
-        except (OSError, HTTPException, ValueError):
+        except OSError, HTTPException, ValueError:
             return False
 
 

@@ -87,5 +87,5 @@ def load_board_endpoints() -> SavedBoardEndpoints | None:
     """Return what the last board in front of an external broker saved, if there was one."""
     try:
         return SavedBoardEndpoints(**json.loads(LAST_BOARD_FILE.read_text(encoding="utf-8")))
-    except (OSError, ValueError, TypeError):
+    except OSError, ValueError, TypeError:
         return None

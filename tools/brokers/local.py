@@ -124,7 +124,7 @@ def _create_node(url: str) -> Node:
 def _start_node(node: Node) -> LocalBroker:
     try:
         node.start()
-    except (KeyboardInterrupt, OldData):
+    except KeyboardInterrupt, OldData:
         node.close(keep_data=True)
         raise
     return LocalBroker(node)

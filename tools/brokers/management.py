@@ -61,7 +61,7 @@ class AdminClient:
             raise refusal(
                 f"El broker no acepta la petición ({error.code}): {_parse_error_reason(error)}."
             ) from None
-        except (OSError, HTTPException, ValueError):
+        except OSError, HTTPException, ValueError:
             raise ApiUnreachable(
                 f"En {self.address} no responde la página de gestión del broker, con la que se crea"
                 " la clase: actívala en ese equipo con rabbitmq-plugins enable rabbitmq_management,"

@@ -97,7 +97,7 @@ class Node:
         self._log_offset = 0  # where the latest start begins in the log
         self._process: subprocess.Popen | None = None
 
-    def __enter__(self) -> "Node":
+    def __enter__(self) -> Node:
         """Make this a temporary node: it is deleted with the block, or if this program dies."""
         self._reaper = start_reaper("node", str(self.folder))
         return self
@@ -395,7 +395,7 @@ def _read_pid(folder: Path) -> int:
     """Return the saved process id, or 0 if its file is missing or damaged."""
     try:
         return int((folder / "pid").read_text(encoding="utf-8"))
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return 0
 
 

@@ -60,7 +60,7 @@ def _unpack_atomically(archive: Path) -> None:
         with zipfile.ZipFile(archive) as opened:
             opened.extractall(draft)
         draft.rename(archive.with_suffix(""))
-    except (zipfile.BadZipFile, zlib.error, EOFError):
+    except zipfile.BadZipFile, zlib.error, EOFError:
         raise UnpackError(f"{archive} está cortado o dañado: descárgalo otra vez.") from None
     except OSError as error:
         raise UnpackError(

@@ -3,7 +3,7 @@
 import os
 import re
 import socket
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 
 from terminal.broker.greeting import AMQP_HEADER, METHOD_FRAME, Greeting
 from terminal.urls import LOCAL_HOSTS
@@ -40,6 +40,6 @@ def known_faults(version: str) -> str:
 def certificate_expiry_warning(greeting: Greeting) -> str:
     """Return a clause that says when the broker's certificate expires, or "" if that is far off."""
     expires_at = greeting.certificate_expires_at
-    if not expires_at or expires_at - datetime.now(timezone.utc) > EXPIRY_WARNING_PERIOD:
+    if not expires_at or expires_at - datetime.now(UTC) > EXPIRY_WARNING_PERIOD:
         return ""
     return f"el certificado del broker caduca el {expires_at:%d/%m/%Y a las %H:%M} UTC"

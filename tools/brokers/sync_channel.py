@@ -41,7 +41,7 @@ class SyncChannel:
     def __getattr__(self, name: str) -> Any:
         return getattr(self._channel, name)
 
-    def __enter__(self) -> "SyncChannel":
+    def __enter__(self) -> SyncChannel:
         return self
 
     def __exit__(self, *_: object) -> None:

@@ -2,15 +2,13 @@
 
 import time
 from collections.abc import Iterator, Sequence
-from typing import TypeVar
 
 from terminal import console
 
 INTERVAL_S = 2
-Item = TypeVar("Item")
 
 
-def with_progress(items: Sequence[Item], label: str) -> Iterator[Item]:
+def with_progress[Item](items: Sequence[Item], label: str) -> Iterator[Item]:
     """Yield the items. Print how many are done every INTERVAL_S, and after the last one."""
     printed_at = time.monotonic()
     for done, item in enumerate(items, 1):

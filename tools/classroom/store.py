@@ -71,7 +71,7 @@ def load() -> Classroom | None:
         return None
     except OSError as error:
         raise KitError(f"No se puede leer {file}: {console.reason(error)}.") from None
-    except (ValueError, TypeError, KeyError):
+    except ValueError, TypeError, KeyError:
         raise KitError(
             f"{file}, con las contraseñas de la clase, está dañado: recupera una copia,"
             " o bórralo y quita los vhosts de la clase en la página de gestión."

@@ -98,7 +98,7 @@ class DemoRunner:
             "PYTHONUTF8": "1",
         }
 
-    def __enter__(self) -> "DemoRunner":
+    def __enter__(self) -> DemoRunner:
         return self
 
     def __exit__(self, kind: object, *_: object) -> bool:

@@ -187,7 +187,7 @@ def path_exists(path: Path) -> bool:
     From Python 3.14, Path.exists() returns False for those errors too."""
     try:
         path.stat()
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return False
     return True
 

@@ -173,7 +173,7 @@ def fetch_management_date_header(address: str) -> str:
         with answer:
             is_rabbitmq = "RabbitMQ" in answer.headers.get("WWW-Authenticate", "")
             return answer.headers.get("Date", "") if is_rabbitmq else ""
-    except (OSError, ValueError, HTTPException):  # nothing answers, or not in HTTP
+    except OSError, ValueError, HTTPException:  # nothing answers, or not in HTTP
         pass
     return ""
 

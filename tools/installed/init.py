@@ -115,7 +115,7 @@ def read_written(folder: Path) -> dict[str, str]:
     If it is missing or damaged, return {}. Every file that differs then counts as edited."""
     try:
         return dict(json.loads((folder / WRITTEN).read_bytes()))
-    except (OSError, ValueError, TypeError):
+    except OSError, ValueError, TypeError:
         return {}
 
 

@@ -37,7 +37,7 @@ def parse_module(file: Path) -> ParsedModule | None:
         with _parse_lock, warnings.catch_warnings():
             warnings.simplefilter("ignore")
             return ParsedModule(file, text, ast.parse(text))
-    except (OSError, ValueError, SyntaxError, RecursionError, MemoryError):
+    except OSError, ValueError, SyntaxError, RecursionError, MemoryError:
         return None
 
 

@@ -127,7 +127,7 @@ class Harness:
         )
         self.history.claims = self.program.claims
 
-    def __enter__(self) -> "Harness":
+    def __enter__(self) -> Harness:
         return self
 
     def prepare_sandbox(self) -> None:
@@ -336,7 +336,7 @@ class Harness:
                 return self.channel().basic_publish(
                     exchange.EXCHANGE, "", event.body, properties, mandatory=True
                 )
-            except (Refused, ConnectionClosedByBroker):
+            except Refused, ConnectionClosedByBroker:
                 if not tries_left:
                     raise
                 time.sleep(POLL_S)

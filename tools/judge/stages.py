@@ -118,7 +118,7 @@ class Scenario:
     def publish(self, *events: ScenarioEvent) -> None:
         try:
             self.harness.publish(*events)
-        except (AMQPChannelError, Refused):
+        except AMQPChannelError, Refused:
             raise StageFailed(build_violation("blocks publisher", events[0].id)) from None
 
     def publish_together(self, *events: ScenarioEvent) -> None:

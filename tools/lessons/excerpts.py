@@ -84,7 +84,7 @@ class CodeExcerpt:
         """Return the lines without their comments, or [] if the file does not have them."""
         try:
             source = files[self.file].read_text(encoding="utf-8", errors="replace")
-        except (KeyError, OSError):
+        except KeyError, OSError:
             return []
         lines = [code for line in source.splitlines() if (code := COMMENT.sub("", line).rstrip())]
         for text in self.after, self.first:

@@ -7,7 +7,6 @@ from dataclasses import dataclass, field
 from functools import cache, cached_property, lru_cache, partial
 from itertools import pairwise
 from pathlib import Path
-from typing import TypeVar
 
 from terminal import console
 from ecomarket import CONSUMERS
@@ -81,8 +80,6 @@ MAX_CACHED_LESSONS = 64
 MIN_CHOICES = 2
 MAX_CHOICES = 4
 
-T = TypeVar("T")
-
 
 @dataclass
 class LessonTask:
@@ -132,7 +129,7 @@ class LessonStep:
             named.update(task.until.queue_aliases if task.until else ())
         return sorted(named - {"all"})
 
-    def can_keep_messages_of(self, previous: "LessonStep | None") -> bool:
+    def can_keep_messages_of(self, previous: LessonStep | None) -> bool:
         """Return whether this step can continue on the queues that the previous one leaves."""
         is_alike = previous and previous.tasks and previous.queue_type == self.queue_type
         return bool(is_alike) and not self.starts_empty
@@ -506,7 +503,7 @@ def _parse_flowchart(value: MultilineValue) -> list[FlowchartRow]:
     return _parse_lines(value, flowchart.parse_row, flowchart.MAX_ROWS, too_many)
 
 
-def _parse_lines(
+def _parse_lines[T](
     value: MultilineValue, parse: Callable[[str], T], limit: int, too_many: str
 ) -> list[T]:
     """Parse each non-empty line of a value.

@@ -6,7 +6,6 @@ from concurrent.futures import Future, wait
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import TypeVar
 
 from admin.queues import inspection, policies
 from admin.queues.findings import FAILED, NOT_CHECKED, OK, WARNING, Finding
@@ -49,7 +48,6 @@ STEP_ERRORS = (
     diagnosis.UnexpectedBrokerBehaviour,
     diagnosis.PermissionRefused,
 )
-Result = TypeVar("Result")
 
 
 @dataclass(frozen=True)
@@ -102,7 +100,7 @@ class SmokeTest:
         finally:
             self._close_connections()
 
-    def _call_with_deadline(
+    def _call_with_deadline[Result](
         self, part: float, call: Callable[[], Result], give_up: Callable[[], bool] = never
     ) -> Result:
         """Return the result of the call.

@@ -17,7 +17,7 @@ def piped_line() -> str | None:
     """Return the first line of the input, or None if it is closed, empty or silent."""
     try:
         text = _read_stdin_once(sys.stdin) if sys.stdin else ""
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
     # PowerShell may put a byte order mark before what it pipes.
     return text.partition("\n")[0].strip("\ufeff \t\r") if text else None

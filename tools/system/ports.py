@@ -72,7 +72,7 @@ def can_connect(host: str, port: int) -> bool:
     try:
         socket.create_connection((host, port), CONNECT_TIMEOUT_S).close()
         return True
-    except (OSError, UnicodeError):
+    except OSError, UnicodeError:
         return False
 
 

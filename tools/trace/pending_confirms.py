@@ -1,17 +1,15 @@
 """Keep a value for each published message until its confirm arrives or its channel closes."""
 
 from collections.abc import Iterable
-from typing import Generic, TypeVar
 
 from tools.wire.events import Confirmed, Published
 
 MAX_UNCONFIRMED = 2000  # Per channel. Above it, the oldest message is forgotten.
 
 ChannelKey = tuple[int, int]  # connection, channel
-T = TypeVar("T")
 
 
-class PendingConfirms(Generic[T]):
+class PendingConfirms[T]:
     """The values of the unconfirmed messages, by channel and delivery tag."""
 
     def __init__(self) -> None:

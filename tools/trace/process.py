@@ -70,7 +70,7 @@ class ClientProcess:
     precautions: tuple[bool, ...] = ()
 
     @classmethod
-    def from_connection(cls, connection: int, name: str, library: str) -> "ClientProcess":
+    def from_connection(cls, connection: int, name: str, library: str) -> ClientProcess:
         """Return a new process, given these fields of an Opened event."""
         process = cls(f"p{connection}", language=LANGUAGES.get(library or name, ""))
         if name not in ("", library, *LANGUAGES):
@@ -110,7 +110,7 @@ class ClientProcess:
     def has_been_disconnected_for(self, duration_s: float, at: float) -> bool:
         return not self.connections and at >= self.disconnected_at + duration_s
 
-    def is_next_run_of(self, earlier: "ClientProcess") -> bool:
+    def is_next_run_of(self, earlier: ClientProcess) -> bool:
         """Return whether it has the same name or, without a name, consumes from the same queues."""
         if (self.is_named, self.label, self.user) != (
             earlier.is_named,

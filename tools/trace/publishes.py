@@ -35,7 +35,7 @@ MAX_UNDELIVERED = 2000
 @dataclass(eq=False, slots=True)
 class _PublisherStats:
     totals: Counter[str] = field(default_factory=Counter)  # By answer.
-    latest: deque["_PublishRecord"] = field(
+    latest: deque[_PublishRecord] = field(
         default_factory=lambda: deque(maxlen=MAX_LATEST_PUBLISHES)
     )
 

@@ -99,7 +99,7 @@ def _find_value(text: str, start: int) -> tuple[int, int]:
     if text.startswith(("{", "["), start):
         try:
             return start, json.JSONDecoder().raw_decode(text, start)[1]
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             return start, len(text)
     bare = BARE_VALUE.match(text, start)
     return start, bare.end() if bare else len(text)

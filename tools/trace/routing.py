@@ -62,7 +62,7 @@ class RoutingEnvelope:
     uncertain_headers: frozenset[str] = frozenset()  # The broker may have added or removed them.
 
     @classmethod
-    def from_message(cls, routing_key: str, headers: Mapping | None) -> "RoutingEnvelope":
+    def from_message(cls, routing_key: str, headers: Mapping | None) -> RoutingEnvelope:
         """Return the envelope of a published message (docs/facts.md, broker 46).
 
         Raises UnknownRoute if the broker refuses the message because of its CC or BCC."""

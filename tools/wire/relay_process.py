@@ -150,7 +150,7 @@ class CaptureBuffer:
             self._backlog += RECORD_HEADER.pack(connection, kind, time.time(), len(frames))
             self._backlog += frames
 
-    def add_chunk(self, direction: "OneWayStream", chunk: bytes) -> None:
+    def add_chunk(self, direction: OneWayStream, chunk: bytes) -> None:
         """Capture a chunk that has just been forwarded."""
         connection = direction.connection
         if not self._board or not connection.is_captured:
@@ -214,7 +214,7 @@ class OneWayStream:
     """One direction of a connection, from `source` to `sink`."""
 
     def __init__(
-        self, connection: "Connection", kind: int, source: socket.socket, sink: socket.socket
+        self, connection: Connection, kind: int, source: socket.socket, sink: socket.socket
     ) -> None:
         self.connection = connection
         self.kind = kind  # FROM_CLIENT or FROM_BROKER
@@ -248,7 +248,7 @@ class Connection:
     """A client's socket and the matching socket to the broker."""
 
     def __init__(
-        self, server: "RelayServer", number: int, client: socket.socket, broker: socket.socket
+        self, server: RelayServer, number: int, client: socket.socket, broker: socket.socket
     ) -> None:
         self.number = number
         self.is_captured = True
