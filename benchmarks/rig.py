@@ -304,7 +304,7 @@ def effects(files: list[Path], count: int) -> list[tuple[str, float]]:
 
 
 def seconds_of(utc: str) -> float:
-    return datetime.fromisoformat(utc.replace("Z", "+00:00")).timestamp()
+    return datetime.fromisoformat(utc).timestamp()
 
 
 def wait_until(

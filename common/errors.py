@@ -150,7 +150,7 @@ def require_result[Result](result: Result) -> Result:
 
 
 def is_debugger_quit(error: BaseException) -> bool:
-    """Return whether a person has typed q in the debugger. Since Python 3.14 it may exit itself."""
+    """Return whether a person has typed q in the debugger. It may exit by itself."""
     if isinstance(error, SystemExit):
         modules = [frame.f_globals.get("__name__") for frame, _ in walk_tb(error.__traceback__)]
         return modules[-1:] == ["pdb"]

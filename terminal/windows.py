@@ -84,7 +84,7 @@ def choose_encoding(stream: Any) -> None:
 
 
 def _has_user_chosen_encoding() -> bool:
-    """Return whether a variable or -X sets the encoding. From 3.15, UTF-8 mode is the default."""
+    """Return whether a variable or -X sets the encoding. UTF-8 mode is Python's default."""
     is_mode_chosen = os.getenv("PYTHONUTF8") or "utf8" in sys._xoptions
     return bool(os.getenv("PYTHONIOENCODING") or (sys.flags.utf8_mode and is_mode_chosen))
 

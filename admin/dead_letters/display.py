@@ -129,6 +129,6 @@ def _is_of_another_day(time: datetime) -> bool:
 def _to_local_time(text: str) -> datetime:
     """Convert a time that now() wrote to local time. Return UNKNOWN_TIME for any other text."""
     try:
-        return datetime.fromisoformat(text.replace("Z", "+00:00")).astimezone()
+        return datetime.fromisoformat(text).astimezone()
     except ValueError, OverflowError, OSError:  # Windows raises OSError for a time before 1970.
         return UNKNOWN_TIME

@@ -69,8 +69,7 @@ def normalize_time(time: str) -> str:
         if (clock[10], len(decimals), zone) == ("T", 3, "Z"):
             return time
         with suppress(ValueError, OverflowError):
-            zone = "+00:00" if zone in ("", "Z") else f"{zone[:3]}:{zone[-2:]}"
-            moment = datetime.fromisoformat(f"{clock}.{decimals[:3]:0<3}{zone}")
+            moment = datetime.fromisoformat(f"{clock}.{decimals[:3]:0<3}{zone or 'Z'}")
             return as_text(moment.astimezone(UTC))
     return time
 

@@ -1,7 +1,7 @@
 """Find out which file an error of SQLite is about.
 
-A handler may use files of its own beside the ledger, and SQLite does not name the file. Python 3.10
-gives no error code either, so the kind of an error is read from SQLite's fixed text for it.
+A handler may use files of its own beside the ledger, and SQLite does not name the file. The kind
+of an error is read from SQLite's fixed text for it.
 """
 
 import re

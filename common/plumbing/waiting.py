@@ -90,7 +90,6 @@ class Inbox:
 
     def __init__(self, arrived: threading.Event | None = None) -> None:
         self._items: deque[Any] = deque()
-        # This is no SimpleQueue, because its get() may miss its timeout (docs/facts.md, Python).
         self._arrived = arrived or InterruptibleEvent()
 
     def put(self, item: Any) -> None:

@@ -19,7 +19,7 @@ _MODULES = {
     b"\x28\xb5\x2f\xfd": "compression.zstd",
 }
 _ZLIB_HEADERS = b"\x78\x01", b"\x78\x5e", b"\x78\x9c", b"\x78\xda"  # RFC 1950, for each level
-# Those that may stay unread: zstd needs Python 3.14, and a Python may be built without bz2 or lzma.
+# Those that may stay unread: a Python may be built without bz2, lzma or zstd.
 _NAMES = {
     b"BZh": "bzip2",
     b"\xfd7zXZ\0": "xz",

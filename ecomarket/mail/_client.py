@@ -62,7 +62,5 @@ def watch(server: Smtp, finished: threading.Event) -> None:
 
 
 def keep_host(server: smtplib.SMTP, host: str) -> None:
-    """Keep the name that TLS compares with the certificate, because SMTP.connect() does not.
-
-    That bug was fixed after Python 3.13 (github.com/python/cpython/issues/80275)."""
+    """Set the name that TLS compares with the certificate. smtplib does so only in connect()."""
     server._host = host  # type: ignore[attr-defined]

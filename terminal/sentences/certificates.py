@@ -14,6 +14,6 @@ def describe_certificate_error(error: Any, url_setting: str, how_to_trust: str) 
         return "aún no vale o ha caducado; mira la fecha de este equipo, o renuévalo en el servidor"
     if error.verify_code in (2, 7, 18, 19, 20, 21, 27):
         return f"nadie de confianza lo firmó; {how_to_trust}"
-    # From 78 on, they are the strict checks, which are enabled since Python 3.13.
+    # From 78 on, they are the strict checks, which Python enables by default.
     fault = "no cumple RFC 5280" if error.verify_code >= 78 else "no sirve"
     return f"él o el de quien lo firmó {fault} ({error.verify_message}); hay que hacerlo de nuevo"

@@ -237,7 +237,7 @@ FORK = """
 import os, warnings
 from common import Settings, Subscriber
 
-# From 3.12, Python itself warns about the mistake that this program makes on purpose.
+# Python itself warns about the mistake that this program makes on purpose.
 warnings.filterwarnings("ignore", "This process .* is multi-threaded", DeprecationWarning)
 
 def fork(event):

@@ -85,9 +85,6 @@ def test_a_program_and_its_children_reach_the_judge_and_not_the_teacher(run, tea
 
 
 @pytest.mark.slow
-@pytest.mark.also_on_rabbitmq(
-    "3.13", reason="CI has the oldest Python there, and the newest on 4.3"
-)
 @pytest.mark.parametrize("host", ["127.0.0.1", "::1"])
 def test_asyncio_is_led_from_a_numeric_address_to_a_real_broker(kit, teachers_port, tmp_path, host):
     program = f"""import asyncio

@@ -19,7 +19,7 @@ NAMES = ("email", "loyalty", "analytics")
 
 
 def seconds(text: str) -> float:
-    return datetime.fromisoformat(text.replace("Z", "+00:00")).timestamp()
+    return datetime.fromisoformat(text).timestamp()
 
 
 def attempts(running) -> list[tuple[str, int]]:

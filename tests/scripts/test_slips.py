@@ -2,7 +2,6 @@
 
 import json
 import re
-import sys
 
 import pytest
 
@@ -33,9 +32,7 @@ ARGUMENTS = {
 }
 ACK = "consumer.basic_ack(delivery, line)"
 BIND = "channel.queue_bind(QUEUE, EXCHANGE, routing_key=key)"
-SUGGESTS_ACK = (
-    "Did you mean '.basic_ack'" if sys.version_info >= (3, 15) else "Did you mean: 'basic_ack'"
-)
+SUGGESTS_ACK = "Did you mean '.basic_ack'"
 LINE = None  # The screen names the file and the line of the edit.
 # The script, a text of it, the edit, the exit code, and what the screen says
 SLIPS = [

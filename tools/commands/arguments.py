@@ -27,7 +27,7 @@ class KitArgumentParser(argparse.ArgumentParser):
 
     def __init__(self, **options: Any) -> None:
         super().__init__(**options)
-        self.color = False  # Python 3.14 would colour the help also where colours do not work
+        self.color = False  # argparse would colour the help also where colours do not work.
 
     def parse_known_args(self, args: Any = None, namespace: Any = None) -> tuple[Any, list[str]]:
         """argparse calls this on the parser of each command, which knows that command's flags."""

@@ -184,7 +184,7 @@ def state_dir(loaded: config.ScriptSettings) -> Iterator[Finding]:
 def path_exists(path: Path) -> bool:
     """Return whether the path exists. Raises OSError if it is too long, or may not be looked at.
 
-    From Python 3.14, Path.exists() returns False for those errors too."""
+    Path.exists() returns False for those errors too."""
     try:
         path.stat()
     except FileNotFoundError, NotADirectoryError:

@@ -7,7 +7,6 @@ Where the shell does not find it, `python -m rabbitmq_en_clase` is the same.
 """
 
 import io
-import os
 import re
 import sys
 from argparse import Namespace
@@ -62,15 +61,7 @@ def run(argv: list[str]) -> int:
         if init.copy(folder):
             return cli.EXIT_PARTLY
     sys.argv = [str(folder / "kit.py"), *argv]
-    environment.run_again_inside(lasting_python())
-
-
-def lasting_python() -> Path:
-    """Return a Python that outlasts this command, whose environment uvx and pipx delete.
-
-    On Python 3.10, the folder's own .venv would otherwise link to that environment."""
-    python = Path(sys.executable)
-    return python.resolve() if sys.version_info < (3, 11) and os.name != "nt" else python
+    environment.run_again_inside(Path(sys.executable))
 
 
 def parsed(parse: Callable[[list[str]], Namespace], argv: list[str]) -> Namespace:

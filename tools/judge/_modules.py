@@ -20,7 +20,7 @@ MAX_MODULES = 50
 NODEJS_SUFFIXES = ".js", ".mjs", ".cjs"
 QUOTED_PATH = re.compile(r"""["'`]([\w./@-]{1,255})["'`]""")
 JAVA_TEXT_OR_COMMENT = re.compile(r'"(?:\\.|[^"\\\n])*"|//.*|/\*[\s\S]*?(?:\*/|\Z)')
-_parse_lock = threading.Lock()  # in Python 3.11, ast.parse() fails if two threads run it at once
+_parse_lock = threading.Lock()  # catch_warnings() changes the filters of all threads
 
 
 class ParsedModule(NamedTuple):
@@ -33,7 +33,7 @@ def parse_module(file: Path) -> ParsedModule | None:
     """Parse the file. Return None if it cannot be read as Python."""
     try:
         text = read_text(file)
-        # Newer Pythons warn about invalid escape sequences.
+        # Python warns about invalid escape sequences.
         with _parse_lock, warnings.catch_warnings():
             warnings.simplefilter("ignore")
             return ParsedModule(file, text, ast.parse(text))

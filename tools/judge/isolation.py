@@ -140,9 +140,7 @@ class IsolatedCopy:
         builder = venv.EnvBuilder(symlinks=os.name != "nt")
         builder.create(home)
         python = builder.ensure_directories(home).env_exe
-        default = "nt" if os.name == "nt" else "posix_prefix"
-        scheme = "venv" if "venv" in sysconfig.get_scheme_names() else default
-        packages = Path(sysconfig.get_path("purelib", scheme, {"base": str(home)}))
+        packages = Path(sysconfig.get_path("purelib", "venv", {"base": str(home)}))
         shutil.copyfile(_connection_guard.__file__, packages / "_judge_guard.py")
         shutil.copyfile(_import_fallback.__file__, packages / "_judge_imports.py")
         installed = [*map(os.path.realpath, (*site.getsitepackages(), site.getusersitepackages()))]
