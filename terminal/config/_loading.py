@@ -21,7 +21,7 @@ from terminal.config._settings import (
 from terminal.config._topology import EXCHANGE, EXCHANGE_TYPE
 from terminal.config._values import ADVICE, CHECKED_ON_USE, DEFAULTS
 from terminal.text_files import MAX_BYTES
-from terminal.urls import BrokerUrl, addresses_of, masked
+from terminal.urls import BrokerUrl, addresses_of
 
 ROOT = Path(__file__).resolve().parents[2]
 CLASS_FOLDER = ROOT / ".state" / "classroom"
@@ -82,7 +82,7 @@ def load(flags: dict[str, str | None] | None = None) -> ScriptSettings:
         exchange=EXCHANGE,
         exchange_type=EXCHANGE_TYPE,
         on_use={
-            "state_dir": read("STATE_DIR", _path),
+            "state_dir": read("STATE_DIR", lambda text: _path("STATE_DIR", text)),
             "smtp_url": read("SMTP_URL", _values.parse_smtp_url),
             "smtp_from": read("SMTP_FROM", _values.parse_sender),
             "management_url": management_url,
@@ -182,11 +182,11 @@ def dotenv() -> dict[str, str]:
     return _dotenv.read(ROOT).values
 
 
-def _path(text: str) -> Path:
+def _path(name: str, text: str) -> Path:
     if not text or "\0" in text:
         raise ValueError(text)
     if windows.is_bad_name(Path(text)):
-        raise ConfigError(f"No se puede usar {masked(text)}: {windows.BAD_NAME}.")
+        raise ConfigError(f"{name} no vale: {windows.BAD_NAME}.")  # The text may hold a password.
     return ROOT / Path(text).expanduser()
 
 
@@ -196,7 +196,7 @@ def parse_ca_file(text: str) -> Path | None:
     Raises ValueError, OSError, RuntimeError or ConfigError for any other file."""
     if not text:
         return None
-    file = _path(text)
+    file = _path("RABBITMQ_CA_FILE", text)
     if not file.is_file() or file.stat().st_size > MAX_BYTES:  # OpenSSL would read it to its end.
         raise ValueError(text)
     ssl.create_default_context(cafile=file)

@@ -111,7 +111,7 @@ def test_an_export_under_a_name_that_windows_refuses_asks_for_another_name(kit, 
 
 def test_a_state_dir_that_windows_refuses_is_refused_by_the_doctor_too(offline):
     assert_refused(offline.call(EMAIL, STATE_DIR="que?"), 78, "elige otro nombre")
-    assert "✘ No se puede usar que?" in offline.run("kit.py", "doctor", STATE_DIR="que?").stdout
+    assert "✘ STATE_DIR no vale" in offline.run("kit.py", "doctor", STATE_DIR="que?").stdout
 
 
 # ---------------------------------------------------------------- processes
