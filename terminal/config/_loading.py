@@ -25,6 +25,7 @@ from terminal.urls import BrokerUrl, addresses_of
 
 ROOT = Path(__file__).resolve().parents[2]
 CLASS_FOLDER = ROOT / ".state" / "classroom"
+_URL = re.compile(r"\w\w://")  # It is no path, and may hold a password. C:// is a drive.
 
 
 def load(flags: dict[str, str | None] | None = None) -> ScriptSettings:
@@ -34,8 +35,9 @@ def load(flags: dict[str, str | None] | None = None) -> ScriptSettings:
     ignored. A wrong setting of CHECKED_ON_USE raises here only if it is one of them."""
     from_flags = {name: value for name, value in (flags or {}).items() if value is not None}
     for name in ("STATE_DIR", "RABBITMQ_CA_FILE"):
-        if from_flags.get(name, "")[:1] not in ("", "~"):  # relative to the folder of the shell
-            from_flags[name] = str(Path(from_flags[name]).absolute())
+        path = from_flags.get(name, "")
+        if path[:1] not in ("", "~") and not _URL.search(path):  # relative to the shell's folder
+            from_flags[name] = str(Path(path).absolute())
     _drop_stale_key_log()
     _topology.check_exchange()
     file = _dotenv.read(ROOT)
@@ -183,10 +185,10 @@ def dotenv() -> dict[str, str]:
 
 
 def _path(name: str, text: str) -> Path:
-    if not text or "\0" in text:
+    if not text or "\0" in text or _URL.search(text):
         raise ValueError(text)
     if windows.is_bad_name(Path(text)):
-        raise ConfigError(f"{name} no vale: {windows.BAD_NAME}.")  # The text may hold a password.
+        raise ConfigError(f"{name} no vale: {windows.BAD_NAME}.")
     return ROOT / Path(text).expanduser()
 
 

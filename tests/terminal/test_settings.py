@@ -541,6 +541,7 @@ SETTINGS = [
     ),
     *(("QUEUE_TYPE", kind) for kind in ("Qorum", "stream", "\x1b[31m\n", "x" * 5000)),
     ("STATE_DIR", "a\0b"),
+    ("STATE_DIR", f"amqp://g:{SECRET}@h/x"),
     ("RABBITMQ_CA_FILE", f"amqp://g:{SECRET} x@h"),
     *(
         ("RABBITMQ_MANAGEMENT_URL", url)
