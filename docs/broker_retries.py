@@ -134,7 +134,7 @@ def wait_for_dead_letter(channel, count_before):
 
 def main(argv=None):
     parser = argparse.ArgumentParser(
-        description=__doc__,
+        description=__doc__, color=False,
         formatter_class=argparse.RawDescriptionHelpFormatter)
     ways = parser.add_mutually_exclusive_group()
     ways.add_argument("--no-limit", action="store_true",
