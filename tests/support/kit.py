@@ -214,7 +214,7 @@ class Kit:
                     signal.signal(number, handler)
         for stream in (out, err):
             stream.flush()
-        printed = [stream.buffer.getvalue().decode() for stream in (out, err)]
+        printed = [stream.buffer.getvalue().decode(stream.encoding) for stream in (out, err)]
         if watchdog.stack:  # a consumer answers the Ctrl-C with 0, as if it had finished
             pytest.fail(
                 f"{script} had not ended after {timeout} s. It was here:\n{watchdog.stack}"
