@@ -11,6 +11,7 @@ import pika
 import pytest
 
 from terminal import cli
+from common.exchange import topology
 from terminal.config import KitError
 from tests.support.board_process import BOARD, Board
 from tests.support.desk import Desk
@@ -269,10 +270,13 @@ def module_node(server, tmp_path_factory):
 
 @pytest.fixture
 def up(module_node, tmp_path):
-    """Return a Kit on a running node that `kit.py broker up` would have started."""
+    """Return a Kit with empty queues, on a running node like that of `kit.py broker up`."""
     module_node.start()
     own = Kit(module_node.url, tmp_path / "state", node=module_node)
     own.declare()
+    with own.channel() as channel:
+        for queue in topology(own.settings):
+            channel.queue_purge(queue.name)  # An earlier test may have left events on this node.
     yield own
     own.close()
 
