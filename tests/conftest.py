@@ -179,6 +179,15 @@ def no_stage_for_children():
         os.environ.pop(name, None)
 
 
+@pytest.fixture(scope="session", autouse=True)
+def temporary_root_for_children(tmp_path_factory):
+    """Keep a pytest that a test starts away from the temporary folders of earlier runs.
+
+    It would delete them before it exits, which takes minutes after a run of all tests.
+    """
+    os.environ["PYTEST_DEBUG_TEMPROOT"] = str(tmp_path_factory.mktemp("children"))
+
+
 @pytest.fixture(autouse=True)
 def seeded(request):
     """Give a test that is repeated the same random numbers as the first time."""
