@@ -15,8 +15,9 @@ from admin.dead_letters import _exact_json, export, safe_reading
 from admin.dead_letters._body_edits import build_control_values
 from admin.dead_letters._json_objects import BadLine
 from admin.dead_letters.lines import Line, Lines
-from common.history import EDITED, now
+from common.history import EDITED, now, routing_key_of
 from ecomarket.dead_letters import DeadLetter
+from ecomarket.events import decode
 from ecomarket.formats.cloudevents import attributes_in
 from ecomarket.formats.fields import MalformedEvent, shown
 from terminal.text_files import is_readable
@@ -73,6 +74,8 @@ def _correct(found: DeadLetter, lines: Lines) -> bytes | None:
     if (line := lines.find(key)) is None:
         return None
     if line.key == key and not line.shares_key and export.is_as_exported(line.fields, found):
+        if line.body != found.body or not found.event.id:  # Otherwise it is known to be valid.
+            _require_event(found, line)
         if line.body == found.body:
             lines.take_as_unedited(line, _fingerprint(found))
         else:
@@ -87,6 +90,7 @@ def _correct(found: DeadLetter, lines: Lines) -> bytes | None:
         _correct_properties(found, line.fields, original)
     except MalformedEvent as error:
         raise BadLine(line.number, str(error)) from None
+    _require_event(found, line)
     for name, value in line.fields.items():
         if name in _KEY_FIELDS + _SENT_FIELDS or value in _BLANK:
             continue
@@ -99,6 +103,15 @@ def _correct(found: DeadLetter, lines: Lines) -> bytes | None:
             " body_json, attributes o content_encoding",
         )
     return line.body
+
+
+def _require_event(found: DeadLetter, line: Line) -> None:
+    """Decode the message as its consumer will, with its own routing key and headers."""
+    if found.is_of_kit:
+        try:
+            decode(line.body, found.properties, routing_key_of(found.headers))
+        except MalformedEvent as error:
+            raise BadLine(line.number, str(error)) from None
 
 
 def _fingerprint(found: DeadLetter) -> int:

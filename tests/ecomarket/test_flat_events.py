@@ -255,6 +255,39 @@ def test_a_deletion_in_the_routing_key_stays_a_dead_letter_after_a_replay(kit):
     assert (kit.report(LOYALTY)["points"], kit.depth("dead_letter_queue")) == (100, 1)
 
 
+@pytest.mark.parametrize(
+    "key, properties, cause",
+    [
+        ("user.deleted", {}, "la clave de enrutamiento"),
+        ("", {"headers": {"event": "user.deleted"}}, "la cabecera"),
+        ("", {"type": "user.deleted"}, "la propiedad"),
+    ],
+)
+def test_a_file_with_a_deletion_outside_its_body_is_replayed_only_once_it_has_a_type(
+    kit, tmp_path, key, properties, cause
+):
+    kit.declare()
+    with kit.channel() as channel:
+        channel.confirm_delivery()
+        body = json.dumps(ANA | {"user_id": 7})
+        channel.basic_publish("user_events", key, body, pika.BasicProperties(**properties))
+    kit.call_ok(LOYALTY, "--limit", "1")
+    file = tmp_path / "dead.jsonl"
+    kit.call_ok("dead_letter_consumer.py", "--export", str(file))
+    replay = "dead_letter_consumer.py", "--replay", "--from", str(file)
+    line = json.loads(file.read_bytes())
+    for edit in ({}, {"nombre": "Ana María"}):
+        file.write_text(json.dumps(line | {"body_json": line["body_json"] | edit}))
+        refused = kit.call(*replay)
+        assert refused.returncode == 65 and f"no vale: {cause}" in refused.stderr
+        assert (kit.depth("loyalty_queue"), kit.depth("dead_letter_queue")) == (0, 1)
+
+    file.write_text(json.dumps(line | {"body_json": line["body_json"] | TYPED}))
+    kit.call_ok(*replay)
+    kit.call_ok(LOYALTY, "--limit", "1")
+    assert (kit.report(LOYALTY)["points"], kit.depth("dead_letter_queue")) == (100, 0)
+
+
 def test_fields_that_describe_the_user_leave_it_a_sign_up():
     more = {"user_type": "premium", "tipo_documento": "DNI", "status": "active", "mensaje": "Hola"}
     more |= {"deleted": False, "prioridad": "baja", "updated": "2026-01-31"}
