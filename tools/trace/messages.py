@@ -9,7 +9,7 @@ from typing import Any
 
 from terminal import console
 from common.exchange import retry_delay_s
-from common.history import attempt_of, replays_of
+from common.history import attempt_of, replays_of, routing_key_of
 from ecomarket import simulation
 from ecomarket.events import decode, id_of
 from ecomarket.formats.cloudevents import attributes_in
@@ -64,10 +64,10 @@ class EventSummaryCache:
     """Caches event summaries, because the tracker sees each message several times."""
 
     def __init__(self) -> None:
-        self._subjects: dict[tuple[str, bytes], EventSummary] = {}
+        self._subjects: dict[tuple[str, str, bytes], EventSummary] = {}
 
     def get(self, message: Message) -> EventSummary:
-        key = message.id, message.body
+        key = message.id, routing_key_of(message.headers, message.routing_key), message.body
         if cached := self._subjects.get(key):
             return cached
         subject = summarize_event(message)
@@ -82,12 +82,13 @@ class EventSummaryCache:
 
 def summarize_event(message: Message) -> EventSummary:
     """Decode the event in a message."""
+    routing_key = routing_key_of(message.headers, message.routing_key)
     properties = SimpleNamespace(headers=message.headers, message_id=message.id)
     name = ""
     problem = ""
     is_flat = False
     try:
-        event = decode(message.body, properties)
+        event = decode(message.body, properties, routing_key)
         event_id = event.id
         name = event.nombre
         is_flat = event.is_flat
