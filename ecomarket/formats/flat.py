@@ -152,7 +152,10 @@ def _refuse_nested_user(content: dict) -> None:
     outside = _user_fields_in(content)
     for key, inner in content.items():
         may_be_user = isinstance(inner, dict) and (_ENVELOPE_FIELD.fullmatch(key) or not outside)
-        if may_be_user and _user_fields_in(inner) - outside:
+        if not may_be_user:
+            continue
+        deeper = [] if outside else [value for value in inner.values() if isinstance(value, dict)]
+        if any(_user_fields_in(one) - outside for one in (inner, *deeper)):
             raise MalformedEvent(
                 f"los campos del usuario están dentro de {fields.shown(key)}, y un evento plano los"
                 f" lleva junto a event_type; cómo se escribe un evento: {PAGE}"

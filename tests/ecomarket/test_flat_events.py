@@ -322,6 +322,8 @@ def test_a_bare_user_under_another_message_type_is_a_dead_letter_and_is_not_skip
         (TYPED | {"event_id": "A-1"}, "falta el id del usuario"),
         (TYPED | {"event_id": "A-1", "empresa": {"id": 3}}, "falta el id del usuario"),
         ({"event_type": "UsuarioCreado", "data": {"user_id": 7}}, 'están dentro de "data"'),
+        ({"event_type": "UsuarioCreado", "data": {"user": ANA}}, 'están dentro de "data"'),
+        ({"event_type": "UsuarioCreado", "user_id": 7, "data": {"referrer": ANA}}, "falta email"),
         ({"eventType": "UsuarioCreado", "eventId": 1, "payload": FULL}, 'dentro de "payload"'),
         ({"event_type": "UsuarioCreado", "app": {"name": "web"}, "user": ANA}, 'dentro de "user"'),
         ({"event_type": "UsuarioCreado", "email": None, "data": ANA}, 'dentro de "data"'),
