@@ -33,6 +33,9 @@ CREATE TABLE IF NOT EXISTS envelopes
 CREATE TRIGGER IF NOT EXISTS envelope_goes_with_its_row AFTER DELETE ON unconfirmed
     BEGIN DELETE FROM envelopes WHERE event_id = old.event_id; END;"""
 
+# In place of that NULL: --resume has kept this row from a --url, so it goes to no --url later.
+_SETTINGS_ONLY = "settings"
+
 _ROWS_AT_ONCE = 142  # SQLite before 3.32 takes at most 999 values in a statement.
 _ROWS = """SELECT event_id, body, exchange, routing_key, properties, mandatory, vhost, broker
     FROM unconfirmed LEFT JOIN envelopes USING (event_id)"""
@@ -131,7 +134,7 @@ class Outbox(StateFile):
 
     def _is_same_message(self, row: tuple[Any, ...], message: Message) -> bool:
         _, body, exchange, key, encoded, mandatory, vhost, broker = row
-        if vhost not in (None, self.vhost) or broker != self.broker:
+        if vhost not in (None, self.vhost) or _url_of(broker) != self.broker:
             return False
         if encoded is None:  # The row has no envelope, so its id and its body are all there is.
             return body == message.body
@@ -171,12 +174,14 @@ class Outbox(StateFile):
         with state_errors(self.path):
             for vhost, broker, count in self.db.execute(query):
                 if not self._is_for_here(vhost, broker):
-                    its_broker = "" if self._is_this_broker(broker) else broker
+                    its_broker = "" if self._is_this_broker(broker) else _url_of(broker)
                     counts[vhost or self.vhost or "", its_broker] += count
         return counts
 
     def messages(self) -> Iterator[Message]:
         """The messages for this destination, oldest first, for ConfirmedChannel.resume()."""
+        if not self._stands_for_settings:  # A repetition of the command must leave them out too.
+            self.execute("UPDATE envelopes SET broker = ? WHERE broker IS NULL", _SETTINGS_ONLY)
         for row in self._rows():
             if self._is_for_here(*row[-2:]):
                 yield _message_of(row)
@@ -187,6 +192,8 @@ class Outbox(StateFile):
     def _is_this_broker(self, broker: str | None) -> bool:
         if broker is None:
             return self._stands_for_settings
+        if broker == _SETTINGS_ONLY:
+            return self.broker is None
         return not self._addresses.isdisjoint(broker.split(","))
 
     def left(self) -> Iterator[Event]:
@@ -211,6 +218,11 @@ class Outbox(StateFile):
 def event_id_of(message: Message) -> str:
     """Return the id of a message's event. A script may have published it without a message_id."""
     return message.id if message.properties.message_id else id_of(message.body, message.properties)
+
+
+def _url_of(broker: str | None) -> str | None:
+    """Return the hosts and ports of a row's --url, or None if it is for the settings' broker."""
+    return None if broker == _SETTINGS_ONLY else broker
 
 
 def _message_of(row: tuple[Any, ...]) -> Message:
