@@ -4,10 +4,9 @@ With the queue, the copy would take the original's events. With the name it woul
 and each would skip the events that the other has done. A copy that keeps both is another process of
 the same consumer.
 
-The first row of a ledger's table kit_scripts is its original, which may rename its file or its
-queue. Any other row is a copy, whose events are in a scope of their own. Only the script of row 1
-claims the name and its queue. While the original has run only with an ephemeral queue, it has
-row 0, and a copy may take row 1. Higher rows were stored before format 10.
+A ledger's table kit_scripts has a row for each script that uses it, with the scope in which that
+script's events are recorded. A script keeps its row when it renames its file or its queue. Row 1
+claims the name and its queue, and only a script with a durable queue takes it.
 """
 
 import sqlite3
@@ -20,16 +19,20 @@ from typing import NamedTuple
 from terminal import console
 from common.errors import ConfigError
 from ecomarket import CONSUMERS
+from ecomarket.events import new_id
 from ecomarket.scripts import CONSUMER_SCRIPTS
 from ecomarket.state.ledger import Ledger
 from ecomarket.state.sqlite_uri import sqlite_uri
 from terminal.config import ROOT, TOPOLOGY_FILE
 
-TABLE = "CREATE TABLE IF NOT EXISTS kit_scripts (file TEXT, queue TEXT UNIQUE);"
-_ROWS = "SELECT file, queue FROM kit_scripts ORDER BY rowid"
+TABLE = "CREATE TABLE IF NOT EXISTS kit_scripts (file TEXT, queue TEXT UNIQUE, scope TEXT);"
 _CLAIMANT = "SELECT file, queue FROM kit_scripts WHERE rowid = 1"
-_ADD_ROW = "INSERT OR IGNORE INTO kit_scripts (rowid, file, queue) SELECT ?, ?, ?"
-_RENAME = "UPDATE kit_scripts SET file = ?, queue = ? WHERE queue = ?"
+_OF_SCRIPT = "FROM kit_scripts WHERE file = ? OR queue = ? ORDER BY rowid LIMIT 1"
+_NEW_ROWID = "(SELECT coalesce(max(rowid), 1) + 1 FROM kit_scripts)"  # It is never 1.
+# Format 10 stored no scopes. Its first script has the scope "", and any other has its queue's name.
+_MIGRATE = """UPDATE kit_scripts SET scope = CASE rowid
+    WHEN (SELECT min(rowid) FROM kit_scripts) THEN '' ELSE queue END WHERE scope IS NULL"""
+_ADD_FIRST = "INSERT INTO kit_scripts SELECT ?, ?, '' WHERE NOT EXISTS (SELECT 1 FROM kit_scripts)"
 
 
 class _Script(NamedTuple):
@@ -68,43 +71,70 @@ def admit(ledger: Ledger, name: str, queue: str, is_ephemeral: bool) -> str:
             f"{queue} es la cola de {owner.name}, y {name} le quitaría sus eventos: cambia QUEUE,"
             f" en {this.place_of(queue)}, para darle su propia cola."
         )
-    if owner:  # It may have begun its ledger before the owner came.
-        return "" if read_script_queues(ledger)[:1] == [queue] else queue
-    first = _listed(name) if name in CONSUMERS else this
-    row = 0 if is_ephemeral and name not in CONSUMERS else 1
-    ledger.execute(f"{_ADD_ROW} WHERE NOT EXISTS (SELECT 1 FROM kit_scripts)", row, *first[1:])
-    if not is_ephemeral:
-        _claim_name(ledger, this)
-    return _scope_of(ledger, this)
+    ledger.add_missing_column("kit_scripts", "scope", "TEXT")
+    ledger.execute("SAVEPOINT kit_admission")
+    ledger.execute(_MIGRATE)  # It takes the lock, so scripts that start together take turns.
+    if not owner:
+        if name in CONSUMERS:
+            ledger.execute(_ADD_FIRST, *_listed(name)[1:])
+        if is_ephemeral:
+            _note_ephemeral(ledger, this)
+        else:
+            _claim_name(ledger, this)
+    row = ledger.execute(f"SELECT scope {_OF_SCRIPT}", this.file, queue).fetchone()
+    ledger.execute("RELEASE kit_admission")
+    return row[0] if row else queue
+
+
+def _note_ephemeral(ledger: Ledger, this: _Script) -> None:
+    """Give the script a row, or note its new file or queue. Row 1 stays as it is."""
+    rowid, known = _find_row(ledger, this)
+    if not known:
+        _add_row(ledger, this)
+    elif rowid != 1 and not this.is_beside(known):
+        _rename(ledger, rowid, this)
 
 
 def _claim_name(ledger: Ledger, this: _Script) -> None:
-    """Give the script row 1 if that is free. Raises ConfigError if another consumer has it."""
-    original = _Script(this.name, *ledger.execute(_ROWS).fetchall()[0])
-    if this.queue == original.queue or not this.is_beside(original):
-        promote = "UPDATE OR IGNORE kit_scripts SET rowid = 1, file = ?, queue = ? WHERE rowid = 0"
-        ledger.execute(promote, *this[1:])
-    ledger.execute(_ADD_ROW, 1, *this[1:])
-    claimant = _Script(this.name, *ledger.execute(_CLAIMANT).fetchone())
-    if this.queue != claimant.queue and this.is_beside(claimant):
+    """Give the script row 1. Raises ConfigError if another consumer has it."""
+    row = ledger.execute(_CLAIMANT).fetchone()
+    claimant = _Script(this.name, *row) if row else None
+    if claimant and this.is_beside(claimant):
+        if this.queue == claimant.queue:
+            return
         raise ConfigError(
             f"{Path(this.file).name} se llama {this.name}, como {Path(claimant.file).name}, y cada"
             f' uno se saltaría los eventos del otro: cambia Consumer("{this.name}", …), en'
             f" {this.place_of(this.name)}, para darle su propio nombre."
         )
+    rowid, known = _find_row(ledger, this)
+    if not known:  # If the claimant's file is gone, this is that script with both names changed.
+        rowid = 1 if claimant else _add_row(ledger, this)
+    if known != this:
+        _rename(ledger, rowid, this)
+    if rowid != 1:
+        ledger.execute(f"UPDATE kit_scripts SET rowid = {_NEW_ROWID} WHERE rowid = 1")
+        ledger.execute("UPDATE kit_scripts SET rowid = 1 WHERE rowid = ?", rowid)
 
 
-def _scope_of(ledger: Ledger, this: _Script) -> str:
-    """Return the scope of a copy, or "" for the original, whose new file or queue is noted."""
-    original, *copies = (_Script(this.name, *row) for row in ledger.execute(_ROWS).fetchall())
-    stored = next((one for one in copies if one.file == this.file or one.queue == this.queue), None)
-    if this.queue != original.queue and (stored or this.is_beside(original)):
-        if stored and not this.is_beside(stored):  # The queue of its row stays: it is its scope.
-            ledger.execute(_RENAME, this.file, stored.queue, stored.queue)
-        return (stored or this).queue
-    if this != original and not this.is_beside(original):
-        ledger.execute(_RENAME, *this[1:], original.queue)
-    return ""
+def _find_row(ledger: Ledger, this: _Script) -> tuple[int, _Script | None]:
+    """Return the first row that has the script's file or its queue, or (0, None)."""
+    row = ledger.execute(f"SELECT rowid, file, queue {_OF_SCRIPT}", *this[1:]).fetchone()
+    return (row[0], _Script(this.name, *row[1:])) if row else (0, None)
+
+
+def _add_row(ledger: Ledger, this: _Script) -> int:
+    """Give the script a row with a scope that no other has, and return its rowid."""
+    taken = {scope for [scope] in ledger.execute("SELECT scope FROM kit_scripts")}
+    scope = next(one for one in ("", this.queue, new_id()) if one not in taken)
+    insert = f"INSERT INTO kit_scripts (rowid, file, queue, scope) VALUES ({_NEW_ROWID}, ?, ?, ?)"
+    return ledger.execute(insert, *this[1:], scope).lastrowid or 0
+
+
+def _rename(ledger: Ledger, rowid: int, this: _Script) -> None:
+    """A row that has the new queue is deleted: its script is now the same consumer."""
+    update = "UPDATE OR REPLACE kit_scripts SET file = ?, queue = ? WHERE rowid = ?"
+    ledger.execute(update, *this[1:], rowid)
 
 
 def _listed(name: str) -> _Script:
@@ -138,7 +168,7 @@ def _claimants_in(state_dir: Path) -> Iterator[_Script]:
 
 def read_script_queues(ledger: Ledger) -> list[str]:
     """Return the queues of the original script and of its copies."""
-    return [queue for _, queue in ledger.execute(_ROWS)]
+    return [queue for [queue] in ledger.execute("SELECT queue FROM kit_scripts")]
 
 
 def warn_of_queue_mismatch(consumer: str, queue: str) -> None:

@@ -217,6 +217,7 @@ def test_what_a_script_did_with_an_ephemeral_queue_stays_done_with_its_durable_o
         ["a sms one durable new", "b sms one durable done", "a sms two durable done"],
         ["b sms one ephemeral new", "a sms one durable done", "b sms two ephemeral new"],
         ["a sms one ephemeral new", "b sms two durable new", "b sms three durable done"],
+        ["a sms one durable new", "b sms two ephemeral new", "b sms three ephemeral done"],
     ],
     ids=", ".join,
 )
@@ -242,6 +243,33 @@ def test_a_script_that_came_after_an_ephemeral_one_keeps_its_claim_under_another
     start_and_stop(edited, "texts.py")
     edited.edit("texts.py", '"sms"', '"push"', save_as="push.py")
     assert "sms_queue es la cola de sms" in edited.run("push.py", *ONE, code=78)
+
+
+def test_a_script_that_came_after_an_ephemeral_one_keeps_its_claim_with_another_queue(edited, kit):
+    edited.edit(LOYALTY, *OWN_QUEUE, '"loyalty"', '"sms"', save_as="sms.py")
+    edited.edit("sms.py", '"sms_queue"', '"look_queue"', save_as="look.py")
+    edited.run("look.py", "--ephemeral", "--idle-timeout", "0.1")
+    start_and_stop(edited, "sms.py")
+    event = kit.publish_event()
+    assert "procesados 1." in edited.run("sms.py", *ONE)
+    edited.edit("sms.py", '"sms_queue"', '"texts_queue"')
+    start_and_stop(edited, "sms.py")
+    edited.edit("sms.py", '"sms"', '"push"', save_as="push.py")
+    assert "texts_queue es la cola de sms" in edited.run("push.py", *ONE, code=78)
+    (edited.folder / "sms.py").rename(edited.folder / "texts.py")
+    kit.publish_event(event)
+    assert "duplicados 1" in edited.run("texts.py", *ONE)
+
+
+def test_an_ephemeral_copy_takes_no_event_of_an_original_that_has_just_been_renamed(edited, kit):
+    start_and_stop(edited, LOYALTY)
+    edited.edit(LOYALTY, *OWN_QUEUE, save_as="look.py")
+    (edited.folder / LOYALTY).rename(edited.folder / "lealtad.py")
+    copy = kit.start(str(edited.folder / "look.py"), "--ephemeral", *ONE)
+    copy.wait_for("escucha")
+    kit.publish_event()
+    assert copy.end() == 0 and "procesados 1." in copy.text()
+    assert "procesados 1." in edited.run("lealtad.py", *ONE)
 
 
 @pytest.mark.parametrize("how", ["in place", "with its file"])
@@ -271,6 +299,7 @@ def test_what_a_copy_stored_in_format_9_is_reported_and_stays_done(edited, kit, 
         db.execute("DROP TABLE done")
         db.execute("CREATE TABLE done (event_id BLOB PRIMARY KEY, done_at INTEGER NOT NULL)")
         db.execute("INSERT INTO done VALUES (?, ?)", (key, done_at))
+        db.execute("ALTER TABLE kit_scripts DROP COLUMN scope")
         db.execute("INSERT INTO kit_scripts VALUES ('mine.py', 'sms_queue')")
     edited.edit(LOYALTY, *OWN_QUEUE, *OWN_WORK, save_as="mine.py")
     assert "cuentas: 1" in edited.run("mine.py", "--report")

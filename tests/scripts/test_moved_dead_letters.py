@@ -112,7 +112,7 @@ def test_a_dead_letter_stays_with_a_consumer_whose_queue_is_renamed_but_not_with
     if script != LOYALTY:  # A copy keeps the name only if it is stored and its original is gone.
         edited.run(LOYALTY, "--idle-timeout", "0.1")
         with closing(sqlite3.connect(kit.state / "loyalty.db")) as db, db:
-            db.execute("INSERT INTO kit_scripts VALUES (?, 'vip_queue')", [script])
+            db.execute("INSERT INTO kit_scripts (file, queue) VALUES (?, 'vip_queue')", [script])
         (edited.folder / LOYALTY).unlink()
     edited.run(script, "--idle-timeout", "0.1")
     dead_letter(kit, "loyalty")
