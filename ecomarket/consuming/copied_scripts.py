@@ -6,7 +6,7 @@ the same consumer.
 
 A ledger's table kit_scripts has a row for each script that uses it, with the scope in which that
 script's events are recorded. A script keeps its row when it renames its file or its queue. Row 1
-claims the name and its queue, and only a script with a durable queue takes it.
+claims the name and its queue. A script that has run only with an ephemeral queue never has it.
 """
 
 import sqlite3
@@ -32,7 +32,6 @@ _NEW_ROWID = "(SELECT coalesce(max(rowid), 1) + 1 FROM kit_scripts)"  # It is ne
 # Format 10 stored no scopes. Its first script has the scope "", and any other has its queue's name.
 _MIGRATE = """UPDATE kit_scripts SET scope = CASE rowid
     WHEN (SELECT min(rowid) FROM kit_scripts) THEN '' ELSE queue END WHERE scope IS NULL"""
-_ADD_FIRST = "INSERT INTO kit_scripts SELECT ?, ?, '' WHERE NOT EXISTS (SELECT 1 FROM kit_scripts)"
 
 
 class _Script(NamedTuple):
@@ -75,8 +74,8 @@ def admit(ledger: Ledger, name: str, queue: str, is_ephemeral: bool) -> str:
     ledger.execute("SAVEPOINT kit_admission")
     ledger.execute(_MIGRATE)  # It takes the lock, so scripts that start together take turns.
     if not owner:
-        if name in CONSUMERS:
-            ledger.execute(_ADD_FIRST, *_listed(name)[1:])
+        if name in CONSUMERS and not ledger.execute(_CLAIMANT).fetchall():
+            _claim_name(ledger, _listed(name))
         if is_ephemeral:
             _note_ephemeral(ledger, this)
         else:
@@ -87,11 +86,11 @@ def admit(ledger: Ledger, name: str, queue: str, is_ephemeral: bool) -> str:
 
 
 def _note_ephemeral(ledger: Ledger, this: _Script) -> None:
-    """Give the script a row, or note its new file or queue. Row 1 stays as it is."""
+    """Give the script a row, or note its new file or queue in the row that it has."""
     rowid, known = _find_row(ledger, this)
     if not known:
         _add_row(ledger, this)
-    elif rowid != 1 and not this.is_beside(known):
+    elif known != this and not this.is_beside(known):
         _rename(ledger, rowid, this)
 
 
@@ -132,7 +131,7 @@ def _add_row(ledger: Ledger, this: _Script) -> int:
 
 
 def _rename(ledger: Ledger, rowid: int, this: _Script) -> None:
-    """A row that has the new queue is deleted: its script is now the same consumer."""
+    """Note the script's file and queue. This deletes any other row that has that queue."""
     update = "UPDATE OR REPLACE kit_scripts SET file = ?, queue = ? WHERE rowid = ?"
     ledger.execute(update, *this[1:], rowid)
 
@@ -167,7 +166,7 @@ def _claimants_in(state_dir: Path) -> Iterator[_Script]:
 
 
 def read_script_queues(ledger: Ledger) -> list[str]:
-    """Return the queues of the original script and of its copies."""
+    """Return the queues of all scripts that use this ledger."""
     return [queue for [queue] in ledger.execute("SELECT queue FROM kit_scripts")]
 
 

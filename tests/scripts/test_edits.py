@@ -261,6 +261,20 @@ def test_a_script_that_came_after_an_ephemeral_one_keeps_its_claim_with_another_
     assert "duplicados 1" in edited.run("texts.py", *ONE)
 
 
+def test_an_original_keeps_its_claim_and_its_events_through_renames_while_ephemeral(edited, kit):
+    event = kit.publish_event()
+    edited.run(LOYALTY, *ONE)
+    (edited.folder / LOYALTY).rename(edited.folder / "lealtad.py")
+    edited.run("lealtad.py", "--ephemeral", "--idle-timeout", "0.1")
+    edited.edit("lealtad.py", '"loyalty_queue"', '"push_queue"', save_as="mine.py")
+    assert "como lealtad.py" in edited.run("mine.py", *ONE, code=78)
+    edited.edit("lealtad.py", *OWN_QUEUE)
+    original = kit.start(str(edited.folder / "lealtad.py"), "--ephemeral", *ONE)
+    original.wait_for("escucha")
+    kit.publish_event(event)
+    assert original.end() == 0 and "duplicados 1" in original.text()
+
+
 def test_an_ephemeral_copy_takes_no_event_of_an_original_that_has_just_been_renamed(edited, kit):
     start_and_stop(edited, LOYALTY)
     edited.edit(LOYALTY, *OWN_QUEUE, save_as="look.py")
