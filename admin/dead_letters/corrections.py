@@ -109,7 +109,9 @@ def _require_event(found: DeadLetter, line: Line) -> None:
     """Decode the message as its consumer will, with its own routing key and headers."""
     if found.is_of_kit:
         try:
-            decode(line.body, found.properties, routing_key_of(found.headers))
+            event = decode(line.body, found.properties, routing_key_of(found.headers))
+            if found.id and found.id == found.event.id and event.id not in ("", found.id):
+                raise export.changed_id(found.id)
         except MalformedEvent as error:
             raise BadLine(line.number, str(error)) from None
 

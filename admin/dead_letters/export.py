@@ -32,7 +32,7 @@ from ecomarket import CONSUMERS
 from ecomarket.dead_letters import DeadLetter
 from ecomarket.events import MalformedEvent, decode
 from ecomarket.formats import cloudevents, flat
-from ecomarket.formats.fields import as_uuid, shown
+from ecomarket.formats.fields import USER_CREATED, as_uuid, shown
 from ecomarket.formats.times import as_text
 from terminal.config import ConfigError, KitError
 from terminal.text_files import is_readable
@@ -294,11 +294,17 @@ def _parse_line(fields: dict, exact: _exact_json.MultiValueDict) -> tuple[Key, b
     event = decode(body, properties)
     if key.checksum is None and _is_placeholder_id(key.id):
         return key._replace(id=event.id), body, key
-    if key.id and event.id != key.id and not key.id.startswith(flat.MADE_UP):
-        raise MalformedEvent(
-            f"el id del cuerpo no es el de la línea, {shown(key.id)}, y no se cambia"
-        )
+    # The line of a flat event of another type may have its message_id, so corrections.py checks it.
+    has_id_of_event = not event.is_flat or event.type == USER_CREATED
+    if has_id_of_event and key.id and event.id != key.id and not key.id.startswith(flat.MADE_UP):
+        raise changed_id(key.id)
     return key, body, key
+
+
+def changed_id(line_id: str) -> MalformedEvent:
+    return MalformedEvent(
+        f"el id del cuerpo no es el de la línea, {shown(line_id)}, y no se cambia"
+    )
 
 
 def _require_each_field_once(exact: _exact_json.MultiValueDict) -> None:

@@ -9,6 +9,7 @@ import pytest
 
 from ecomarket import events, mail
 from ecomarket.dead_letters import DeadLetter
+from tests.support.kit import failed_headers
 from tests.support.time_zones import JAPAN, MEXICO, in_zone
 
 UUID = "01890a5d-ac96-774b-bcce-b302099a8057"
@@ -286,6 +287,32 @@ def test_a_file_with_a_deletion_outside_its_body_is_replayed_only_once_it_has_a_
     kit.call_ok(*replay)
     kit.call_ok(LOYALTY, "--limit", "1")
     assert (kit.report(LOYALTY)["points"], kit.depth("dead_letter_queue")) == (100, 0)
+
+
+@pytest.mark.parametrize(
+    "fields, message_id, edit, code",
+    [
+        ({"event_type": "Pago", "event_id": "A-1"}, "made by the client", {}, 0),
+        ({"event_type": "Pago", "event_id": "A-1", "id": 7}, "A-1", {"total": 5}, 0),
+        ({"event_type": "Pago"}, "A-1", {"total": 5}, 0),
+        (ANA | {"user_id": 7, "estado": "eliminado"}, "A-1", {"event_type": "Baja"}, 0),
+        ({"event_type": "Pago", "event_id": "A-1"}, "A-1", {"event_id": "A-2"}, 65),
+    ],
+)
+def test_a_line_of_another_type_is_refused_for_its_id_only_if_that_was_changed(
+    kit, tmp_path, fields, message_id, edit, code
+):
+    kit.declare()
+    headers = failed_headers(None, OSError("sin red"), None, "loyalty")
+    properties = pika.BasicProperties(message_id=message_id, headers=headers)
+    kit.publish(json.dumps(fields).encode(), queue="dead_letter_queue", properties=properties)
+    file = tmp_path / "dead.jsonl"
+    kit.call_ok("dead_letter_consumer.py", "--export", str(file))
+    file.write_text(json.dumps(json.loads(file.read_bytes()) | {"body_json": fields | edit}))
+    result = kit.call("dead_letter_consumer.py", "--replay", "--from", str(file))
+    assert (result.returncode, "no se cambia" in result.stderr) == (code, code == 65)
+    sent = [json.loads(body) for _, body in kit.messages("loyalty_queue")]
+    assert sent == ([] if code else [fields | edit])
 
 
 def test_fields_that_describe_the_user_leave_it_a_sign_up():
