@@ -33,7 +33,8 @@ CREATE TABLE IF NOT EXISTS envelopes
 CREATE TRIGGER IF NOT EXISTS envelope_goes_with_its_row AFTER DELETE ON unconfirmed
     BEGIN DELETE FROM envelopes WHERE event_id = old.event_id; END;"""
 
-# In place of that NULL: --resume has kept this row from a --url, so it goes to no --url later.
+# The `broker` of a row for the settings' broker that a --resume with --url has left out. From then
+# on, it goes to no other broker.
 _SETTINGS_ONLY = "settings"
 
 _ROWS_AT_ONCE = 142  # SQLite before 3.32 takes at most 999 values in a statement.
