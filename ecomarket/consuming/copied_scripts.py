@@ -6,7 +6,8 @@ the same consumer.
 
 A ledger's table kit_scripts has a row for each script that uses it, with the scope in which that
 script's events are recorded. A script keeps its row when it renames its file or its queue. Row 1
-claims the name and its queue. A script that has run only with an ephemeral queue never has it.
+claims the name and its queue. It goes to the script that CONSUMERS lists for a new ledger, or else
+to the first script that runs with a durable queue.
 """
 
 import sqlite3
@@ -74,7 +75,7 @@ def admit(ledger: Ledger, name: str, queue: str, is_ephemeral: bool) -> str:
     ledger.execute("SAVEPOINT kit_admission")
     ledger.execute(_MIGRATE)  # It takes the lock, so scripts that start together take turns.
     if not owner:
-        if name in CONSUMERS and not ledger.execute(_CLAIMANT).fetchall():
+        if name in CONSUMERS and not read_script_queues(ledger):
             _claim_name(ledger, _listed(name))
         if is_ephemeral:
             _note_ephemeral(ledger, this)
