@@ -294,7 +294,7 @@ def _parse_line(fields: dict, exact: _exact_json.MultiValueDict) -> tuple[Key, b
     event = decode(body, properties)
     if key.checksum is None and _is_placeholder_id(key.id):
         return key._replace(id=event.id), body, key
-    # The line of a flat event of another type may have its message_id, so corrections.py checks it.
+    # For a flat event of another type, the line's id may be the message_id instead of the event_id.
     has_id_of_event = not event.is_flat or event.type == USER_CREATED
     if has_id_of_event and key.id and event.id != key.id and not key.id.startswith(flat.MADE_UP):
         raise changed_id(key.id)

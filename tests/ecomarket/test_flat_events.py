@@ -315,6 +315,21 @@ def test_a_line_of_another_type_is_refused_for_its_id_only_if_that_was_changed(
     assert sent == ([] if code else [fields | edit])
 
 
+def test_a_user_id_that_two_people_share_can_be_corrected_in_a_file(kit, tmp_path):
+    kit.declare()
+    for user in ANA, {"nombre": "Leo", "email": "leo@eco.com"}:
+        kit.publish(json.dumps(user | {"user_id": 1}).encode())
+    kit.call_ok(LOYALTY, "--limit", "2")
+    file = tmp_path / "dead.jsonl"
+    kit.call_ok("dead_letter_consumer.py", "--export", str(file))
+    line = json.loads(file.read_bytes())
+    line["body_json"]["user_id"] = 2
+    file.write_text(json.dumps(line))
+    kit.call_ok("dead_letter_consumer.py", "--replay", "--from", str(file))
+    kit.call_ok(LOYALTY, "--limit", "1")
+    assert kit.report(LOYALTY) == {"accounts": 2, "points": 200}
+
+
 def test_fields_that_describe_the_user_leave_it_a_sign_up():
     more = {"user_type": "premium", "tipo_documento": "DNI", "status": "active", "mensaje": "Hola"}
     more |= {"deleted": False, "prioridad": "baja", "updated": "2026-01-31"}
