@@ -19,7 +19,7 @@ from common.history import EDITED, now, routing_key_of
 from ecomarket.dead_letters import DeadLetter
 from ecomarket.events import decode
 from ecomarket.formats.cloudevents import attributes_in
-from ecomarket.formats.fields import USER_CREATED, MalformedEvent, shown
+from ecomarket.formats.fields import MalformedEvent, shown
 from terminal.text_files import is_readable
 
 MAX_TEXT_BYTES = 255  # AMQP's limit for content_encoding and for the name of a header
@@ -111,17 +111,12 @@ def _require_event(found: DeadLetter, line: Line) -> None:
         return
     try:
         event = decode(line.body, found.properties, routing_key_of(found.headers))
-        # export.read() has checked the id, unless this is a flat event of another type.
-        if _is_listed_by_event_id(found) and event.id not in ("", found.id):
-            raise export.changed_id(found.id)
+        line_has_own_id = found.id and found.id == found.event.id
+        is_other_id = event.id not in ("", found.id)
+        if export.is_flat_of_another_type(event) and line_has_own_id and is_other_id:
+            raise export.changed_id(found.id)  # export.read() has checked any other event's id.
     except MalformedEvent as error:
         raise BadLine(line.number, str(error)) from None
-
-
-def _is_listed_by_event_id(found: DeadLetter) -> bool:
-    """Return whether it is a flat event of another type, and its line shows its event_id."""
-    event = found.event
-    return event.is_flat and event.type != USER_CREATED and bool(event.id) and event.id == found.id
 
 
 def _fingerprint(found: DeadLetter) -> int:

@@ -30,7 +30,7 @@ from admin.dead_letters._json_objects import NO_EXPORT, BadLine, read_objects
 from admin.dead_letters.lines import Key, Line, Lines
 from ecomarket import CONSUMERS
 from ecomarket.dead_letters import DeadLetter
-from ecomarket.events import MalformedEvent, decode
+from ecomarket.events import Event, MalformedEvent, decode
 from ecomarket.formats import cloudevents, flat
 from ecomarket.formats.fields import USER_CREATED, as_uuid, shown
 from ecomarket.formats.times import as_text
@@ -294,11 +294,16 @@ def _parse_line(fields: dict, exact: _exact_json.MultiValueDict) -> tuple[Key, b
     event = decode(body, properties)
     if key.checksum is None and _is_placeholder_id(key.id):
         return key._replace(id=event.id), body, key
-    # For a flat event of another type, the line's id may be the message_id instead of the event_id.
-    has_id_of_event = not event.is_flat or event.type == USER_CREATED
-    if has_id_of_event and key.id and event.id != key.id and not key.id.startswith(flat.MADE_UP):
+    if is_flat_of_another_type(event):
+        return key, body, key
+    if key.id and event.id != key.id and not key.id.startswith(flat.MADE_UP):
         raise changed_id(key.id)
     return key, body, key
+
+
+def is_flat_of_another_type(event: Event) -> bool:
+    """The line of such an event may show the message_id instead of the event_id."""
+    return event.is_flat and event.type != USER_CREATED
 
 
 def changed_id(line_id: str) -> MalformedEvent:

@@ -297,6 +297,7 @@ def test_a_file_with_a_deletion_outside_its_body_is_replayed_only_once_it_has_a_
         ({"event_type": "Pago"}, "A-1", {"total": 5}, 0),
         (ANA | {"user_id": 7, "estado": "eliminado"}, "A-1", {"event_type": "Baja"}, 0),
         ({"event_type": "Pago", "event_id": "A-1"}, "A-1", {"event_id": "A-2"}, 65),
+        (FULL, "A-1", {"event_type": "Pago", "event_id": "A-2"}, 65),
     ],
 )
 def test_a_line_of_another_type_is_refused_for_its_id_only_if_that_was_changed(
