@@ -111,10 +111,9 @@ def _require_event(found: DeadLetter, line: Line) -> None:
         return
     try:
         event = decode(line.body, found.properties, routing_key_of(found.headers))
-        line_has_own_id = found.id and found.id == found.event.id
-        is_other_id = event.id not in ("", found.id)
-        if export.is_flat_of_another_type(event) and line_has_own_id and is_other_id:
-            raise export.changed_id(found.id)  # export.read() has checked any other event's id.
+        # export.read() has checked the id of any other event.
+        if export.is_flat_of_another_type(event) and event.id not in ("", found.event.id):
+            export.require_same_id(event, found.id)
     except MalformedEvent as error:
         raise BadLine(line.number, str(error)) from None
 

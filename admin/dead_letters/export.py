@@ -294,10 +294,8 @@ def _parse_line(fields: dict, exact: _exact_json.MultiValueDict) -> tuple[Key, b
     event = decode(body, properties)
     if key.checksum is None and _is_placeholder_id(key.id):
         return key._replace(id=event.id), body, key
-    if is_flat_of_another_type(event):
-        return key, body, key
-    if key.id and event.id != key.id and not key.id.startswith(flat.MADE_UP):
-        raise changed_id(key.id)
+    if not is_flat_of_another_type(event):
+        require_same_id(event, key.id)
     return key, body, key
 
 
@@ -306,10 +304,12 @@ def is_flat_of_another_type(event: Event) -> bool:
     return event.is_flat and event.type != USER_CREATED
 
 
-def changed_id(line_id: str) -> MalformedEvent:
-    return MalformedEvent(
-        f"el id del cuerpo no es el de la línea, {shown(line_id)}, y no se cambia"
-    )
+def require_same_id(event: Event, line_id: str) -> None:
+    """Raise MalformedEvent if the event's id is not the line's, unless the kit made that one up."""
+    if line_id and event.id != line_id and not line_id.startswith(flat.MADE_UP):
+        raise MalformedEvent(
+            f"el id del cuerpo no es el de la línea, {shown(line_id)}, y no se cambia"
+        )
 
 
 def _require_each_field_once(exact: _exact_json.MultiValueDict) -> None:

@@ -298,6 +298,10 @@ def test_a_file_with_a_deletion_outside_its_body_is_replayed_only_once_it_has_a_
         (ANA | {"user_id": 7, "estado": "eliminado"}, "A-1", {"event_type": "Baja"}, 0),
         ({"event_type": "Pago", "event_id": "A-1"}, "A-1", {"event_id": "A-2"}, 65),
         (FULL, "A-1", {"event_type": "Pago", "event_id": "A-2"}, 65),
+        (FULL | {"email": "ana"}, "A-1", {"event_type": "Pago", "event_id": "A-2"}, 65),
+        ({"event_type": "Pago"}, "A-1", {"event_id": "A-2"}, 65),
+        ({"event_type": "Pago", "event_id": "A-1"}, "made by the client", {"event_id": "A-2"}, 65),
+        ({"event_type": "Pago"}, "sin-id-1", {"event_id": "A-2"}, 0),
     ],
 )
 def test_a_line_of_another_type_is_refused_for_its_id_only_if_that_was_changed(
