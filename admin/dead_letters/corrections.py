@@ -113,7 +113,7 @@ def _require_event(found: DeadLetter, line: Line) -> None:
         event = decode(line.body, found.properties, routing_key_of(found.headers))
         # export.read() has checked the id of any other event.
         if export.is_flat_of_another_type(event) and event.id not in ("", found.event.id):
-            export.require_same_id(event, found.id)
+            export.require_same_id(event, export.key_of(found))
     except MalformedEvent as error:
         raise BadLine(line.number, str(error)) from None
 

@@ -292,10 +292,10 @@ def _parse_line(fields: dict, exact: _exact_json.MultiValueDict) -> tuple[Key, b
         message_id=key.id,  # the id of a flat event without event_id
     )
     event = decode(body, properties)
-    if key.checksum is None and _is_placeholder_id(key.id):
+    if _has_placeholder_id(key):
         return key._replace(id=event.id), body, key
     if not is_flat_of_another_type(event):
-        require_same_id(event, key.id)
+        require_same_id(event, key)
     return key, body, key
 
 
@@ -304,11 +304,13 @@ def is_flat_of_another_type(event: Event) -> bool:
     return event.is_flat and event.type != USER_CREATED
 
 
-def require_same_id(event: Event, line_id: str) -> None:
+def require_same_id(event: Event, key: Key) -> None:
     """Raise MalformedEvent if the event's id is not the line's, unless the kit made that one up."""
-    if line_id and event.id != line_id and not line_id.startswith(flat.MADE_UP):
+    if not key.id or key.id == event.id:
+        return
+    if not (key.id.startswith(flat.MADE_UP) or _has_placeholder_id(key)):
         raise MalformedEvent(
-            f"el id del cuerpo no es el de la línea, {shown(line_id)}, y no se cambia"
+            f"el id del cuerpo no es el de la línea, {shown(key.id)}, y no se cambia"
         )
 
 
@@ -342,14 +344,16 @@ def _is_from_kit_consumer(fields: dict) -> bool:
     return queue is not None and fields.get("source_queue", queue) == queue
 
 
-def _is_placeholder_id(line_id: str) -> bool:
-    """Return whether the line's id is empty or a random UUID.
+def _has_placeholder_id(key: Key) -> bool:
+    """Return whether the line has no checksum, and its id is empty or a random UUID.
 
     The first two versions exported the message_id. That was either missing, or the random
     one that a failed message gets when it is republished.
     """
-    uuid = as_uuid(line_id)
-    return not line_id or (uuid is not None and uuid.version == 4)
+    if key.checksum is not None:
+        return False
+    uuid = as_uuid(key.id)
+    return not key.id or (uuid is not None and uuid.version == 4)
 
 
 def _extract_body(fields: dict, exact: dict) -> bytes:

@@ -320,6 +320,18 @@ def test_a_line_of_another_type_is_refused_for_its_id_only_if_that_was_changed(
     assert sent == ([] if code else [fields | edit])
 
 
+def test_a_body_that_was_no_json_can_become_a_flat_event_of_another_type(kit, tmp_path):
+    kit.declare()
+    kit.publish(b"{oops")
+    kit.call_ok(LOYALTY, "--limit", "1")
+    file = tmp_path / "dead.jsonl"
+    kit.call_ok("dead_letter_consumer.py", "--export", str(file))
+    body = '{"event_type": "Pago", "event_id": "A-1"}'
+    file.write_text(json.dumps(json.loads(file.read_bytes()) | {"body": body}))
+    kit.call_ok("dead_letter_consumer.py", "--replay", "--from", str(file))
+    assert [sent for _, sent in kit.messages("loyalty_queue")] == [body.encode()]
+
+
 def test_a_user_id_that_two_people_share_can_be_corrected_in_a_file(kit, tmp_path):
     kit.declare()
     for user in ANA, {"nombre": "Leo", "email": "leo@eco.com"}:
