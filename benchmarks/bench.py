@@ -13,15 +13,16 @@ To judge a change on a busy machine, count instructions: run a consumer under
 `valgrind --tool=cachegrind --cache-sim=no` with two values of --limit, and subtract the counts.
 """
 
+import itertools
 import json
 import os
 import platform
+import random
 import re
 import sqlite3
 import statistics
 import tempfile
 import time
-import uuid
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from datetime import date
@@ -54,7 +55,7 @@ from benchmarks.rig import (
 from benchmarks.signup import signup
 from common.publishing.channel import ConfirmedChannel
 from ecomarket import CONSUMERS
-from ecomarket.events import Event, new_id, user_created
+from ecomarket.events import Event, user_created
 from ecomarket.outbox import Outbox
 from ecomarket.state.ledger import Ledger
 from events_publisher_levels import level_3_confirmed
@@ -176,46 +177,43 @@ def memory(bench: Bench) -> dict:
 
 
 def ledger(bench: Bench) -> dict:
-    """Time and disk space of the ledger's rows."""
+    """Time and disk space that the ledger needs for complete sign-ups, each of another user."""
     count = MANY * bench.events
     book = Ledger(bench.folder, "age")
+    rates: list[float] = []
+    again: list[Event] = []  # some events of each tenth, which then come a second time
     with closing(book.db):
-        rates = [fill_ledger(book, count // 10) for _ in range(10)]
-        keys = book.db.execute("SELECT event_id FROM done ORDER BY random() LIMIT 1000").fetchall()
-        events = [event_of(str(uuid.UUID(bytes=key))) for (key,) in keys]
-        lookup_s = took(lambda: [book.once(event, no_effect) for event in events]) / len(events)
+        for _ in range(10):
+            events = [user_created("Juan", "juan@eco.com") for _ in range(count // 10)]
+            rates.append(fill_ledger(book, events))
+            again += random.sample(events, min(100, len(events)))
+        lookup_s = took(lambda: [book.once(event, no_effect) for event in again]) / len(again)
         book.commit()
         book.db.execute("PRAGMA wal_checkpoint(TRUNCATE)")
         size = book.path.stat().st_size
     return {
-        "rows": 10 * (count // 10),
+        "sign_ups": 10 * (count // 10),
         "first_tenth_per_s": round(rates[0]),
         "last_tenth_per_s": round(rates[-1]),
         "repeated_us": round(lookup_s * 1e6),
-        "bytes_per_row": round(size / count),
+        "bytes_per_sign_up": round(size / count),
     }
-
-
-def event_of(event_id: str) -> Event:
-    """Return an event that has only an id."""
-    return Event(event_id, "", "")
 
 
 def no_effect(event: Event, db: sqlite3.Connection) -> str:
     return ""
 
 
-def fill_ledger(book: Ledger, count: int) -> float:
-    """Add this many rows, 200 in each transaction; return the rows per second."""
+def fill_ledger(book: Ledger, events: list[Event]) -> float:
+    """Note these events, 200 in each transaction; return the events per second."""
 
     def fill() -> None:
-        for number in range(1, count + 1):
-            book.once(event_of(new_id()), no_effect)
-            if number % 200 == 0:
-                book.commit()
-        book.commit()
+        for batch in itertools.batched(events, 200, strict=False):
+            for event in batch:
+                book.once(event, no_effect)
+            book.commit()
 
-    return count / took(fill)
+    return len(events) / took(fill)
 
 
 def retries(bench: Bench) -> dict:

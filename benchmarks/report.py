@@ -407,8 +407,8 @@ SUMMARIES: dict[str, Callable[[dict], str]] = {
         " relay use up to {board and relay, MB at most} MB."
     ).format_map,
     "ledger": (
-        "Of {rows} rows, the first tenth is written at {first_tenth_per_s} rows/s and the last at"
-        " {last_tenth_per_s}. A row takes {bytes_per_row} bytes, and finding a duplicate takes"
-        " {repeated_us} µs."
+        "Of {sign_ups} sign-ups, the first tenth is noted at {first_tenth_per_s} a second and the"
+        " last at {last_tenth_per_s}. Each takes {bytes_per_sign_up} bytes, and finding a duplicate"
+        " takes {repeated_us} µs."
     ).format_map,
 }

@@ -9,15 +9,13 @@ import zlib
 
 from ecomarket.events import Event
 from ecomarket.formats import flat
-from ecomarket.formats.fields import USER_CREATED, canonical_type, plain_type
+from ecomarket.formats.fields import plain_type
 
 
-def of_event(event: Event) -> int:
-    """Return the checksum of a sign-up's person, or of all that an event of another type says.
+def of_data(event: Event) -> int:
+    """Return the checksum of all that an event says, which counts unless it is a sign-up.
 
     Of the envelope, only the type counts. The order of keys and the JSON's spelling do not."""
-    if canonical_type(event.type) == USER_CREATED:
-        return of_person(event)
     data = flat.without(event.data, flat.ENVELOPE) if event.is_flat else event.data
     content = json.loads(json.dumps([data, event.other_data]), parse_float=_as_number)
     return _checksum(json.dumps([plain_type(event.type), content], sort_keys=True))

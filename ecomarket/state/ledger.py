@@ -7,8 +7,9 @@ A row has the event's key, the time, and in `person` a checksum of what the even
 (checksums.py). The key is Event.key, followed by the ledger's scope if it has one. A key that is a
 UUID takes 16 bytes.
 
-A flat sign-up that lacks its event_type or its event_id may be any event about its user, or the
-same one under a new message_id. So it takes a second row, whose key stands for that user.
+Each sign-up takes a second row, whose key stands for its person (people.py). That row stops a flat
+sign-up that lacks its event_type or its event_id, because it may be any event about its user, or
+the same one under a new message_id.
 
 A row that was stored before format 10 has no person, so its event is done whoever it is about.
 The fraction of its done_at says for whom else it is done:
@@ -31,8 +32,8 @@ from common.errors import PermanentError
 from common.ledger.sqlite import SQLiteLedger
 from ecomarket.database import StateFile
 from ecomarket.events import Event
-from ecomarket.formats.fields import UUID, as_uuid, shown
-from ecomarket.state import checksums
+from ecomarket.formats.fields import USER_CREATED, UUID, as_uuid, canonical_type, shown
+from ecomarket.state import checksums, people
 from ecomarket.state.sqlite_uri import sqlite_uri
 
 TABLE = """CREATE TABLE IF NOT EXISTS done (
@@ -67,6 +68,7 @@ class Ledger(StateFile, SQLiteLedger):
         super().__init__(path, TABLE + tables, stop_wanted)
         if not for_report:
             self.add_missing_column("done", "person", "INTEGER")
+            people.migrate(self)
 
     def handle(self, event: Event, handler: Callable[[Event, sqlite3.Connection], str]) -> str:
         began_at = time.monotonic()
@@ -76,13 +78,16 @@ class Ledger(StateFile, SQLiteLedger):
 
     def note(self, event: Event) -> bool:
         """Raises ReusedId."""
-        checksum = checksums.of_event(event)
-        if not event.is_complete and not self._add_row(_user_key(event, self.scope), checksum):
+        if self._is_stopped_by_person(event):
             return False
         key = _row_key(event, self.scope)
         if isinstance(key, str) and self._is_done_under_another_key(event):
             return False
+        is_sign_up = canonical_type(event.type) == USER_CREATED
+        checksum = checksums.of_person(event) if is_sign_up else checksums.of_data(event)
         if self._add_row(key, checksum):
+            if is_sign_up:
+                self._add_row(self._person_key(event), checksum)
             return True
         [stored] = self.execute("SELECT person FROM done WHERE event_id = ?", key).fetchone()
         # A row of format 10 has the checksum of the person, whatever the type of its event.
@@ -98,9 +103,16 @@ class Ledger(StateFile, SQLiteLedger):
         """Return whether once() would not call the handler for this event."""
         return (
             self._has_row(_row_key(event, self.scope))
-            or (not event.is_complete and self._has_row(_user_key(event, self.scope)))
+            or self._is_stopped_by_person(event)
             or self._is_done_under_another_key(event)
         )
+
+    def _is_stopped_by_person(self, event: Event) -> bool:
+        """Return whether the event is an incomplete sign-up of somebody who has signed up."""
+        return not event.is_complete and self._has_row(self._person_key(event))
+
+    def _person_key(self, event: Event) -> str:
+        return people.key_of(event.user_id, event.email, self.scope)
 
     def _add_row(self, key: bytearray | str, checksum: int) -> bool:
         """Return False, and add nothing, if a row has this key already."""
@@ -130,13 +142,6 @@ class Ledger(StateFile, SQLiteLedger):
             uri = sqlite_uri(self.path, "mode=rw")
             with closing(sqlite3.connect(uri, timeout=_LOCK_TIMEOUT_S, uri=True)) as db, db:
                 db.execute(crash_loop.FORGET_SQL, [key])
-
-
-def _user_key(event: Event, scope: str) -> str:
-    """Return the key of the user's row. It begins with a line break, which no id has.
-
-    The name is left out, because a later event about the user may lack it."""
-    return f"\n{event.user_id}\n{event.email.lower()}\t{scope}"
 
 
 def _row_key(event: Event, scope: str) -> bytearray | str:

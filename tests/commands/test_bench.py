@@ -233,7 +233,7 @@ def test_flow_processes_memory_and_ledger_are_measured(measured, monkeypatch):
     assert set(bench.scale(measured)) == {"1", "2", "4"}
     memory = bench.memory(measured)
     assert memory["events"] == bench.MANY * EVENTS and 5 < memory["consumer_mb"] < 500
-    assert bench.ledger(measured)["rows"] == bench.MANY * EVENTS
+    assert bench.ledger(measured)["sign_ups"] == bench.MANY * EVENTS
     monkeypatch.setattr(bench, "STARTS", 1)
     assert bench.start_up(measured)[report.IMPORT_PIKA] > 0
 

@@ -10,6 +10,9 @@ from common.exchange import DEAD_LETTER_QUEUE, topology
 from ecomarket import CONSUMERS
 from ecomarket.dead_letters import DeadLetter
 
+# The events of these tests have UUIDs, which are stored as bytes. The key of a person is text.
+_EVENT_ROWS = "FROM done WHERE typeof(event_id) = 'blob'"
+
 
 @dataclass(frozen=True)
 class Account:
@@ -56,7 +59,7 @@ def ledger(kit, consumer: str) -> set[str]:
     if not (kit.state / f"{consumer}.db").exists():
         return set()
     with closing(sqlite3.connect(kit.state / f"{consumer}.db", timeout=10)) as db:
-        return {str(uuid.UUID(bytes=row[0])) for row in db.execute("SELECT event_id FROM done")}
+        return {str(uuid.UUID(bytes=key)) for [key] in db.execute(f"SELECT event_id {_EVENT_ROWS}")}
 
 
 def count_done(kit, consumer: str) -> int:
@@ -64,7 +67,7 @@ def count_done(kit, consumer: str) -> int:
     with suppress(sqlite3.OperationalError), closing(  # no such file yet
             sqlite3.connect(f"{(kit.state / consumer).as_uri()}.db?mode=ro", uri=True,
                             timeout=10)) as db:
-        return db.execute("SELECT count(*) FROM done").fetchone()[0]
+        return db.execute(f"SELECT count(*) {_EVENT_ROWS}").fetchone()[0]
     return 0
 
 

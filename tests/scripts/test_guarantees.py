@@ -12,6 +12,7 @@ import pytest
 from common.publishing.channel import BATCH, WINDOW
 from ecomarket import events
 from ecomarket.outbox import Outbox
+from tests.faults import account
 from tests.support.waiting import wait_until
 
 CONSUMER, QUEUE = "tests/support/scripted_consumer.py", "loyalty_queue"
@@ -86,9 +87,8 @@ def test_a_handler_that_ends_the_transaction_fails_alone_and_its_batch_is_kept(k
     result = kit.run_ok(CONSUMER, "--limit", str(len(names)))
     normal = ["normal 1", "normal 2", "normal 3"]
     assert effects(kit) == normal
-    assert sorted(rows(kit, "SELECT lower(hex(event_id)) FROM done")) == sorted(
-        ids[name].replace("-", "") for name in normal
-    )
+    assert account.ledger(kit, "loyalty") == {ids[name] for name in normal}
+    assert len(rows(kit, "SELECT event_id FROM done")) == 2 * len(normal)  # with their people
     dead = kit.messages("dead_letter_queue")
     assert [nombre(body) for _, body in dead] == list(ENDS_THE_TRANSACTION)
     assert {

@@ -1,9 +1,7 @@
 """The guarantees hold when the broker is killed, frozen, full or changed under the scripts."""
 
 import json
-import sqlite3
 import time
-import uuid
 from contextlib import closing
 from pathlib import Path
 
@@ -14,6 +12,7 @@ from common.errors import BrokerUnavailable
 from common.exchange import DEAD_LETTER_QUEUE, retry_queue
 from ecomarket import CONSUMERS
 from terminal.sentences.problems import sentence
+from tests.faults import account
 from tests.support.accounts import own_user, set_password
 from tests.support.fault_proxy import Proxy
 from tests.support.kit import Kit
@@ -39,12 +38,6 @@ def ids(running, outcome: str) -> set[str]:
 def queued(kit, queue: str) -> list[str]:
     """Consume all messages of a queue and return their event ids, sorted."""
     return sorted(properties.message_id for properties, _ in kit.messages(queue))
-
-
-def done_ids(kit, name: str) -> set[str]:
-    """Return the event ids in a consumer's ledger."""
-    with closing(sqlite3.connect(kit.state / f"{name}.db", timeout=10)) as ledger:
-        return {str(uuid.UUID(bytes=row[0])) for row in ledger.execute("SELECT event_id FROM done")}
 
 
 def cpu_s(running) -> float:
@@ -108,7 +101,7 @@ def test_a_frozen_broker_blocks_no_shutdown(own_kit):
     confirmed = ids(publishers[3], "confirmed")
     assert len(confirmed) >= 20
     loyalty = kit.start_consumer("loyalty")
-    wait_until(lambda: done_ids(kit, "loyalty") >= confirmed, "loyalty to be done", loyalty.text)
+    wait_until(lambda: account.ledger(kit, "loyalty") >= confirmed, "its events", loyalty.text)
 
 
 def test_when_the_broker_dies_consumers_and_views_wait_and_publishers_give_up(own_kit):
@@ -145,7 +138,7 @@ def test_when_the_broker_dies_consumers_and_views_wait_and_publishers_give_up(ow
     confirmed = ids(running, "confirmed")
     for consumer, name in ((email, "email"), (loyalty, "loyalty")):
         consumer.wait_for("Conectado de nuevo")
-        wait_until(lambda: done_ids(kit, name) >= confirmed, f"{name} to be done")
+        wait_until(lambda: account.ledger(kit, name) >= confirmed, f"{name} to be done")
         stop(consumer)
     view.wait_for("Conectado de nuevo")
     kit.publish(b"x", queue=DEAD_LETTER_QUEUE)
@@ -169,13 +162,13 @@ def test_level_3_and_retries_wait_out_a_memory_alarm(own_kit):
         script.wait_for("alarma de memoria")
     stop(loyalty)  # it waits for the confirm of a copy
     # Copies could not be sent, so the originals are still in the queue.
-    done = done_ids(kit, "loyalty")
+    done = account.ledger(kit, "loyalty")
     assert made[0] in done and not done & set(made[1::2])
     kit.wait_for_depth("loyalty_queue", 10 - len(done))
     kit.node.ctl("set_vm_memory_high_watermark", "0.6")
     assert running.end() == 0
     assert len(ids(running, "confirmed")) == 20
-    wait_until(lambda: len(done_ids(kit, "email")) == 30, "30 emails", email.text)
+    wait_until(lambda: len(account.ledger(kit, "email")) == 30, "30 emails", email.text)
     email.wait_for("admite mensajes otra vez")
     stop(email)
     assert kit.report("email_consumer_simple.py") == {"emails": 30}

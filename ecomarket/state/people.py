@@ -1,0 +1,45 @@
+"""The key under which a ledger notes that a person has signed up, and its migration.
+
+The key has the user's id, a digest of the address, and the ledger's scope. The id comes first, so
+that the rows of one batch are neighbours in the file. The address itself is not stored, because no
+row is ever deleted. The name is left out, because a later event about the user may lack it.
+"""
+
+from hashlib import blake2b
+
+from ecomarket.database import StateFile
+
+_DIGEST_BYTES = 8  # It only has to tell apart the addresses of one user's id.
+# No id has a line break. A key of format 12 begins with two. One of format 11 begins with one, and
+# has the address. So a range of the table's index holds all that is left to migrate.
+_NOT_MIGRATED = "event_id >= char(10, 32) AND event_id < char(11)"
+_VACUUM_IS_DUE = "\nvacuum"  # This row lies in that range, so a killed migration is taken up again.
+
+
+def key_of(user_id: str, email: str, scope: str) -> str:
+    digest = blake2b(f"{user_id}\n{email.lower()}".encode(), digest_size=_DIGEST_BYTES)
+    return f"\n\n{user_id}\t{digest.hexdigest()}\t{scope}"
+
+
+def migrate(ledger: StateFile) -> None:
+    """Replace the keys of format 11, and leave no trace of their addresses in the file."""
+    if not ledger.execute(f"SELECT 1 FROM done WHERE {_NOT_MIGRATED} LIMIT 1").fetchall():
+        return
+    ledger.db.create_function("migrated_key", 1, _migrated_key)
+    ledger.execute("BEGIN IMMEDIATE")
+    ledger.execute("INSERT OR IGNORE INTO done VALUES (?, 0, 0)", _VACUUM_IS_DUE)
+    ledger.execute(
+        "UPDATE OR REPLACE done SET event_id = migrated_key(event_id)"
+        f" WHERE {_NOT_MIGRATED} AND event_id != ?",
+        _VACUUM_IS_DUE,
+    )
+    ledger.execute("COMMIT /* migration */")  # A handler's COMMIT must not reuse it.
+    ledger.execute("VACUUM")  # The old keys are still in the unused parts of the file's pages.
+    ledger.execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchall()  # It overwrites those pages.
+    ledger.execute("DELETE FROM done WHERE event_id = ?", _VACUUM_IS_DUE)
+
+
+def _migrated_key(key: str) -> str:
+    _, user_id, rest = key.split("\n", 2)
+    email, scope = rest.split("\t", 1)
+    return key_of(user_id, email, scope)
