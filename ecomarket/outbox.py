@@ -23,8 +23,8 @@ from terminal.config import ScriptSettings
 from terminal.urls import BrokerUrl, addresses_of
 
 # The envelope is all of a message but its body. A row that was stored before format 9 has none,
-# and one from before format 10 has no vhost. `broker` has the hosts and ports of a --url, separated
-# by commas. It is NULL for the broker of the settings, which may move to another address.
+# and one from before format 10 has no vhost. `broker` has the hosts and ports that the row is for,
+# separated by commas. Before format 12, a row for the settings' broker had NULL or "settings".
 TABLE = """CREATE TABLE IF NOT EXISTS unconfirmed
     (event_id TEXT UNIQUE NOT NULL, body BLOB NOT NULL);
 CREATE TABLE IF NOT EXISTS envelopes
@@ -33,13 +33,9 @@ CREATE TABLE IF NOT EXISTS envelopes
 CREATE TRIGGER IF NOT EXISTS envelope_goes_with_its_row AFTER DELETE ON unconfirmed
     BEGIN DELETE FROM envelopes WHERE event_id = old.event_id; END;"""
 
-# The `broker` of a row for the settings' broker that a --resume with --url has left out. From then
-# on, it goes to no other broker.
-_SETTINGS_ONLY = "settings"
-
 _ROWS_AT_ONCE = 142  # SQLite before 3.32 takes at most 999 values in a statement.
-_ROWS = """SELECT event_id, body, exchange, routing_key, properties, mandatory, vhost, broker
-    FROM unconfirmed LEFT JOIN envelopes USING (event_id)"""
+_ROWS = """SELECT event_id, body, exchange, routing_key, properties, mandatory, vhost,
+    nullif(broker, 'settings') AS broker FROM unconfirmed LEFT JOIN envelopes USING (event_id)"""
 
 
 class _KeptMessage(Message):
@@ -60,9 +56,8 @@ class Outbox(StateFile):
         self.add_missing_column("envelopes", "broker", "TEXT")
         # The destination that each new row records
         self.vhost: str | None = None
-        self.broker: str | None = None
         self._addresses: set[str] = set()  # the hosts and ports to which this process connects
-        self._stands_for_settings = True  # whether the rows without a broker go there
+        self._has_url_flag = False  # The rows that name no broker go only to that of the settings.
         # The rows that left() has read and that no new message has taken over, by their event's id
         self._rows_read: dict[str, list[str]] = {}
         # The ids of the rows that a second message has replaced. Each may get two confirms, and the
@@ -75,12 +70,7 @@ class Outbox(StateFile):
         """Say where this process publishes. messages() then leaves out the rows for elsewhere."""
         self.vhost = BrokerUrl(settings.urls[0]).vhost
         self._addresses = addresses_of(settings.urls)
-        self.broker = ",".join(sorted(self._addresses)) if settings.is_other_broker else None
-        # A --url may be another node of the settings' cluster, unless rows of its own wait for it.
-        brokers = "SELECT DISTINCT broker FROM envelopes WHERE broker IS NOT NULL"
-        self._stands_for_settings = self.broker is None or not any(
-            self._is_this_broker(broker) for [broker] in self.execute(brokers).fetchall()
-        )
+        self._has_url_flag = settings.has_url_flag
 
     def write(self, events: Iterable[tuple[str, bytes]], confirmed: Iterable[str] = ()) -> None:
         """In one transaction, add events, as (id, body), and remove the ids that have an ack.
@@ -135,14 +125,15 @@ class Outbox(StateFile):
 
     def _is_same_message(self, row: tuple[Any, ...], message: Message) -> bool:
         _, body, exchange, key, encoded, mandatory, vhost, broker = row
-        if vhost not in (None, self.vhost) or _url_of(broker) != self.broker:
+        if vhost not in (None, self.vhost) or not self._is_this_broker(broker):
             return False
         if encoded is None:  # The row has no envelope, so its id and its body are all there is.
             return body == message.body
         return _content(body, exchange, key, encoded, mandatory) == _content_of(message)
 
     def _insert_envelopes(self, messages: list[Message]) -> None:
-        rows = [(*_envelope_of(message), self.vhost, self.broker) for message in messages]
+        broker = ",".join(sorted(self._addresses)) or None
+        rows = [(*_envelope_of(message), self.vhost, broker) for message in messages]
         self._insert("envelopes", rows)
 
     def _row_of(self, message: Message) -> tuple[Any, ...] | None:
@@ -169,20 +160,18 @@ class Outbox(StateFile):
     def count_left_out(self) -> dict[tuple[str, str | None], int]:
         """Return how many rows messages() leaves out, by their vhost and their broker.
 
-        The broker is "" for the one of this process, and None for the one of the settings."""
+        The broker is "" for the one of this process, and None if the rows name none."""
         query = f"SELECT vhost, broker, count(*) FROM ({_ROWS}) GROUP BY vhost, broker"
         counts = Counter[tuple[str, str | None]]()
         with state_errors(self.path):
             for vhost, broker, count in self.db.execute(query):
                 if not self._is_for_here(vhost, broker):
-                    its_broker = "" if self._is_this_broker(broker) else _url_of(broker)
+                    its_broker = "" if self._is_this_broker(broker) else broker
                     counts[vhost or self.vhost or "", its_broker] += count
         return counts
 
     def messages(self) -> Iterator[Message]:
         """The messages for this destination, oldest first, for ConfirmedChannel.resume()."""
-        if not self._stands_for_settings:  # A repetition of the command must leave them out too.
-            self.execute("UPDATE envelopes SET broker = ? WHERE broker IS NULL", _SETTINGS_ONLY)
         for row in self._rows():
             if self._is_for_here(*row[-2:]):
                 yield _message_of(row)
@@ -192,9 +181,7 @@ class Outbox(StateFile):
 
     def _is_this_broker(self, broker: str | None) -> bool:
         if broker is None:
-            return self._stands_for_settings
-        if broker == _SETTINGS_ONLY:
-            return self.broker is None
+            return not self._has_url_flag
         return not self._addresses.isdisjoint(broker.split(","))
 
     def left(self) -> Iterator[Event]:
@@ -219,11 +206,6 @@ class Outbox(StateFile):
 def event_id_of(message: Message) -> str:
     """Return the id of a message's event. A script may have published it without a message_id."""
     return message.id if message.properties.message_id else id_of(message.body, message.properties)
-
-
-def _url_of(broker: str | None) -> str | None:
-    """Return the hosts and ports of a row's --url, or None if it is for the settings' broker."""
-    return None if broker == _SETTINGS_ONLY else broker
 
 
 def _message_of(row: tuple[Any, ...]) -> Message:

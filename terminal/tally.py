@@ -171,7 +171,7 @@ class Tally:
         console.print_error(
             f"No se envían al vhost «{console.clean(BrokerUrl(urls[0]).vhost)}» de"
             f" {endpoints(urls)}: repite el comando {', o '.join(dict.fromkeys(ways))} o, si aquel"
-            " era un error, añade --rebuild, que envía aquí todo lo anotado."
+            " era un error o cambió de dirección, añade --rebuild, que envía aquí todo lo anotado."
         )
 
     def _print_totals(self, ended: bool) -> None:

@@ -21,7 +21,7 @@ from terminal.config._settings import (
 from terminal.config._topology import EXCHANGE, EXCHANGE_TYPE
 from terminal.config._values import ADVICE, CHECKED_ON_USE, DEFAULTS
 from terminal.text_files import MAX_BYTES
-from terminal.urls import BrokerUrl, addresses_of
+from terminal.urls import BrokerUrl
 
 ROOT = Path(__file__).resolve().parents[2]
 CLASS_FOLDER = ROOT / ".state" / "classroom"
@@ -67,9 +67,6 @@ def load(flags: dict[str, str | None] | None = None) -> ScriptSettings:
     if values["RABBITMQ_URL"] == in_file.get("RABBITMQ_URL"):
         for name in url_parts.contradicting(parts, urls[0]):
             sources.warn(f"{name} no se usa, porque RABBITMQ_URL, en .env, tiene prioridad.")
-    is_other_broker = "RABBITMQ_URL" in from_flags and addresses_of(urls).isdisjoint(
-        _addresses_without_flag(_set(in_file) | _set(exported), parts)
-    )
     management_url = read("RABBITMQ_MANAGEMENT_URL", _values.parse_management_url)
     ca_file = read("RABBITMQ_CA_FILE", parse_ca_file)
     uses_tls = any(
@@ -90,7 +87,7 @@ def load(flags: dict[str, str | None] | None = None) -> ScriptSettings:
             "management_url": management_url,
             "event_format": read("EVENT_FORMAT", _values.parse_event_format),
             "ca_file": ca_file,  # It is here for problems(), in case it is wrong and ignored.
-            "is_other_broker": is_other_broker,
+            "has_url_flag": "RABBITMQ_URL" in from_flags,
         },
         own_delays=_topology.load_per_queue_retry_delays(),
     )
@@ -102,15 +99,6 @@ def load(flags: dict[str, str | None] | None = None) -> ScriptSettings:
     if url_parts.VHOST in from_flags:
         return replace(loaded, urls=_in_vhost_of_flag(urls, from_flags))
     return loaded
-
-
-def _addresses_without_flag(chosen: Mapping[str, str], parts: Mapping[str, str]) -> set[str]:
-    """Return the broker's addresses if there were no --url, or none if those settings are wrong."""
-    try:
-        text = chosen.get("RABBITMQ_URL") or url_parts.url_of(parts)
-        return addresses_of(_values.parse_urls(text))
-    except ConfigError, ValueError:
-        return set()
 
 
 def _in_vhost_of_flag(urls: tuple[str, ...], flags: Mapping[str, str]) -> tuple[str, ...]:

@@ -84,9 +84,9 @@ class ScriptSettings(settings.Settings):
         return require_valid(self.on_use["event_format"])
 
     @property
-    def is_other_broker(self) -> bool:
-        """Whether --url names a broker that the environment, `.env` or the default does not."""
-        return self.on_use.get("is_other_broker", False)
+    def has_url_flag(self) -> bool:
+        """Whether the URLs come from --url, and not from the environment, `.env` or the default."""
+        return self.on_use.get("has_url_flag", False)
 
     def require(self, *properties: str) -> None:
         """Raise ConfigError now for a wrong setting that the program would read only later."""

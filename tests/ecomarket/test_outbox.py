@@ -112,7 +112,8 @@ def test_resume_sends_unconfirmed_events_under_the_same_ids(kit, offline_kit):
     result = offline_kit.call(PUBLISHER, *USER, "--count", "3", "--timeout", "1", "--json")
     assert result.returncode == 69
     assert "Eventos sin confirmar: 3" in result.stderr
-    sent = kit.call_ok(PUBLISHER, "--resume", "--json")
+    cluster = kit.using(url=f"{kit.url},{offline_kit.url}")  # They stand for two of its nodes.
+    sent = cluster.call_ok(PUBLISHER, "--resume", "--json")
     ids = ids_of(result)
     assert ids_of(sent) == ids and len(ids) == 3
     for queue in CONSUMERS.values():

@@ -81,7 +81,7 @@ def test_what_a_refused_login_has_kept_from_leaving_is_not_counted_as_sent(kit):
     offline = kit.using(url=BrokerUrl(kit.url).with_address("127.0.0.1", 9))
     offline.call(*LEVEL_3, "--count", "2", "--timeout", "1")
     stranger = kit.using(url=kit.url.replace("guest:guest", "guest:wrong"))
-    resumed = stranger.call(PUBLISHER, "--resume")
+    resumed = stranger.call(PUBLISHER, "--resume", f"--url={stranger.url},{offline.url}")
     assert "Eventos sin confirmar: 2." in resumed.stderr and "reenviar 2" in resumed.stdout
     published = stranger.call(*LEVEL_3, "--count", "5")
     for said, verb in (resumed.stdout, "reenviar"), (published.stdout, "enviar"):

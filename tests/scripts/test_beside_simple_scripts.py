@@ -125,7 +125,7 @@ def test_a_simple_consumer_reads_the_flat_format_of_each_publisher_and_of_resume
     offline = kit.using(url=BrokerUrl(kit.url).with_address("127.0.0.1", free_port()))
     assert offline.call(PUBLISHER, "--level", "3", *USER, *flat, "--timeout", "1").returncode == 69
     commands = [
-        (PUBLISHER, "--resume"),
+        (PUBLISHER, "--resume", f"--url={kit.url},{offline.url}"),
         *((PUBLISHER, "--level", level, *USER, *flat) for level in "123"),
         (SIMULATOR, "--mode", "flaky", *flat),
     ]
