@@ -1,8 +1,8 @@
 """Refuse a copy of a consumer that has kept either the original's name or its queue.
 
-With the queue, the copy would take the original's events. With the name it would share the ledger,
-and each would skip the events that the other has done. A copy that keeps both is another process of
-the same consumer.
+With the queue, the copy would take the original's events, and the original would get the copy's
+replays. With the name, both would write to one ledger and its tables. An ephemeral queue changes
+neither. A copy that keeps both is another process of the same consumer.
 
 A ledger's table kit_scripts has a row for each script that uses it, with the scope in which that
 script's events are recorded. A script keeps its row when it renames its file or its queue. Row 1
@@ -61,29 +61,40 @@ class _Script(NamedTuple):
 def admit(ledger: Ledger, name: str, queue: str, is_ephemeral: bool) -> str:
     """Check the running script, and return the scope in which the ledger records its events.
 
-    An ephemeral copy takes nobody's events, and a scope keeps its own apart. Raises ConfigError."""
+    A run with an ephemeral queue claims neither the name nor the queue. Raises ConfigError."""
     file = Path(sys.argv[0]).resolve()
     file = file.relative_to(ROOT) if file.is_relative_to(ROOT) else file
     this = _Script(name, console.clean(file.as_posix()), queue)
-    owner = next(_other_owners_of_queue(this, ledger.path.parent), None)
-    if owner and not is_ephemeral:
+    if owner := next(_other_owners_of_queue(this, ledger.path.parent), None):
         raise ConfigError(
-            f"{queue} es la cola de {owner.name}, y {name} le quitaría sus eventos: cambia QUEUE,"
-            f" en {this.place_of(queue)}, para darle su propia cola."
+            f"{queue} es la cola de {owner.name}, en {Path(owner.file).name}, y los eventos de"
+            f" {name} se mezclarían con los suyos: cambia QUEUE, en {this.place_of(queue)}, para"
+            " darle su propia cola."
         )
     ledger.add_missing_column("kit_scripts", "scope", "TEXT")
     ledger.execute("SAVEPOINT kit_admission")
     ledger.execute(_MIGRATE)  # It takes the lock, so scripts that start together take turns.
-    if not owner:
-        if name in CONSUMERS and not read_script_queues(ledger):
-            _claim_name(ledger, _listed(name))
-        if is_ephemeral:
-            _note_ephemeral(ledger, this)
-        else:
-            _claim_name(ledger, this)
-    row = ledger.execute(f"SELECT scope {_OF_SCRIPT}", this.file, queue).fetchone()
+    if name in CONSUMERS and not read_script_queues(ledger):
+        _claim_name(ledger, _listed(name))
+    original = _claimant(ledger, name) or (_listed(name) if name in CONSUMERS else this)
+    if this.is_beside(original) and queue != original.queue:
+        raise ConfigError(
+            f"{file.name} se llama {name}, como {Path(original.file).name}, y los dos escribirían"
+            f' en el mismo registro: cambia Consumer("{name}", …), en {this.place_of(name)}, para'
+            " darle su propio nombre."
+        )
+    if is_ephemeral:
+        _note_ephemeral(ledger, this)
+    else:
+        _claim_name(ledger, this)
+    [scope] = ledger.execute(f"SELECT scope {_OF_SCRIPT}", this.file, queue).fetchone()
     ledger.execute("RELEASE kit_admission")
-    return row[0] if row else queue
+    return scope
+
+
+def _claimant(ledger: Ledger, name: str) -> _Script | None:
+    row = ledger.execute(_CLAIMANT).fetchone()
+    return _Script(name, *row) if row else None
 
 
 def _note_ephemeral(ledger: Ledger, this: _Script) -> None:
@@ -96,17 +107,10 @@ def _note_ephemeral(ledger: Ledger, this: _Script) -> None:
 
 
 def _claim_name(ledger: Ledger, this: _Script) -> None:
-    """Give the script row 1. Raises ConfigError if another consumer has it."""
-    row = ledger.execute(_CLAIMANT).fetchone()
-    claimant = _Script(this.name, *row) if row else None
+    """Give the script row 1, unless it is another process of the script that has it."""
+    claimant = _claimant(ledger, this.name)
     if claimant and this.is_beside(claimant):
-        if this.queue == claimant.queue:
-            return
-        raise ConfigError(
-            f"{Path(this.file).name} se llama {this.name}, como {Path(claimant.file).name}, y cada"
-            f' uno se saltaría los eventos del otro: cambia Consumer("{this.name}", …), en'
-            f" {this.place_of(this.name)}, para darle su propio nombre."
-        )
+        return
     rowid, known = _find_row(ledger, this)
     if not known:  # If the claimant's file is gone, this is that script with both names changed.
         rowid = 1 if claimant else _add_row(ledger, this)

@@ -113,7 +113,9 @@ def test_a_declare_that_binds_only_on_its_first_call_binds(edited, kit):
 # ---------------------------------------------------------------- a copy
 
 
-@pytest.mark.parametrize("has_original_run", [True, False])
+@pytest.mark.parametrize(
+    "has_original_run, flags", [(True, []), (False, []), (False, ["--ephemeral"])]
+)
 @pytest.mark.parametrize(
     "changes, kept",
     [
@@ -123,14 +125,15 @@ def test_a_declare_that_binds_only_on_its_first_call_binds(edited, kit):
     ],
 )
 def test_a_copy_that_keeps_the_name_or_the_queue_is_told_its_line_and_takes_no_event(
-    edited, kit, changes, kept, has_original_run
+    edited, kit, changes, kept, has_original_run, flags
 ):
     if has_original_run:
         start_and_stop(edited, LOYALTY)
     edited.edit(LOYALTY, *changes, save_as="mine.py")
     kit.publish_event()
     line = edited.line_with("mine.py", kept)
-    assert f"la línea {line} de mine.py" in edited.run("mine.py", *ONE, code=78)
+    refusal = edited.run("mine.py", *flags, *ONE, code=78)
+    assert f"la línea {line} de mine.py" in refusal and LOYALTY in refusal
     assert "procesados 1." in edited.run(LOYALTY, *ONE)
 
 
@@ -139,8 +142,8 @@ def test_a_copy_of_a_consumer_that_is_not_in_consumers_cannot_take_its_queue(edi
     edited.edit(LOYALTY, *OWN_QUEUE, *names, save_as="sms.py")
     start_and_stop(edited, "sms.py")
     edited.edit("sms.py", '"sms"', '"push"', save_as="push.py")
-    assert "sms_queue es la cola de sms" in edited.run("push.py", *ONE, code=78)
-    edited.run("push.py", "--ephemeral", "--idle-timeout", "0.1")
+    for flags in [], ["--ephemeral"]:
+        assert "sms_queue es la cola de sms, en sms.py" in edited.run("push.py", *flags, code=78)
     start_and_stop(edited, "sms.py")
     edited.edit("sms.py", '"sms_queue"', '"texts_queue"')  # The original gives its queue up.
     start_and_stop(edited, "push.py")
@@ -162,14 +165,14 @@ def test_a_copy_that_keeps_both_is_another_process_of_the_consumer(edited, kit):
     assert "duplicados 1" in edited.run(LOYALTY, *ONE)
 
 
-@pytest.mark.parametrize("changes", [OWN_QUEUE, ('"loyalty"', '"sms"')])
-def test_an_ephemeral_copy_and_its_original_each_do_an_event_once(edited, kit, changes):
-    edited.edit(LOYALTY, *changes, save_as="mine.py")
+def test_an_ephemeral_copy_that_changes_both_and_its_original_each_do_an_event_once(edited, kit):
+    edited.edit(LOYALTY, *OWN_QUEUE, '"loyalty"', '"sms"', save_as="mine.py")
     copy = kit.start(str(edited.folder / "mine.py"), "--ephemeral", "--limit", "2")
     copy.wait_for("escucha")
     kit.publish_event(kit.publish_event())
     assert copy.end() == 0 and "procesados 1, duplicados 1" in copy.text()
     assert "procesados 1, duplicados 1" in edited.run(LOYALTY, "--limit", "2")
+    assert kit.report(LOYALTY) == {"accounts": 1, "points": 100}
 
 
 @pytest.mark.parametrize("changes", [('"sms_queue"', '"push_queue"'), ('"sms"', '"push"')])
@@ -178,9 +181,21 @@ def test_a_copy_that_has_run_only_with_an_ephemeral_queue_claims_nothing(edited,
     edited.edit("sms.py", *changes, save_as="look.py")
     edited.run("look.py", "--ephemeral", "--idle-timeout", "0.1")
     start_and_stop(edited, "sms.py")
-    edited.run("look.py", "--ephemeral", "--idle-timeout", "0.1")
     edited.run("sms.py", "--ephemeral", "--idle-timeout", "0.1")  # It does not give its claim up.
-    assert "de look.py" in edited.run("look.py", *ONE, code=78)
+    for flags in [], ["--ephemeral"]:
+        refusal = edited.run("look.py", *flags, *ONE, code=78)
+        assert "de look.py" in refusal and "sms.py" in refusal
+
+
+def test_a_script_that_consumers_lists_is_the_original_even_if_it_has_no_claim(edited):
+    edited.edit(LOYALTY, *OWN_QUEUE, '"loyalty"', '"sms"', save_as="sms_consumer.py")
+    edited.run("sms_consumer.py", "--ephemeral", "--idle-timeout", "0.1")
+    listed = '"loyalty": "loyalty_queue",'
+    edited.edit("ecomarket/__init__.py", listed, f'{listed} "sms": "sms_queue",')
+    edited.edit("sms_consumer.py", '"sms_queue"', '"look_queue"', save_as="look.py")
+    for flags in ["--ephemeral"], []:
+        assert "como sms_consumer.py" in edited.run("look.py", *flags, *ONE, code=78)
+    start_and_stop(edited, "sms_consumer.py")
 
 
 @pytest.mark.parametrize("flags", [["--ephemeral"], []])
@@ -188,14 +203,18 @@ def test_a_script_and_an_earlier_ephemeral_one_of_its_name_each_do_an_event(edit
     edited.edit(LOYALTY, *OWN_QUEUE, '"loyalty"', '"sms"', save_as="sms.py")
     edited.edit("sms.py", '"sms_queue"', '"push_queue"', save_as="push.py")
     event = events.user_created("Ana", "ana@eco.example")
+    scripts = [["push.py", "--ephemeral"], ["sms.py", *flags]]
     for outcome in "procesados 1.", "duplicados 1":
         consumers = []
-        for script, *its_flags in ["push.py", "--ephemeral"], ["sms.py", *flags]:
+        for script, *its_flags in scripts:
             consumers.append(kit.start(str(edited.folder / script), *its_flags, *ONE))
             consumers[-1].wait_for("escucha")
         kit.publish_event(event)
         for consumer in consumers:
             assert consumer.end() == 0 and outcome in consumer.text()
+        if not flags:  # With its durable queue, sms.py has claimed the name.
+            assert "como sms.py" in edited.run("push.py", "--ephemeral", *ONE, code=78)
+            scripts = [["sms.py"]]
 
 
 def test_what_a_script_did_with_an_ephemeral_queue_stays_done_with_its_durable_one(edited, kit):
@@ -212,12 +231,14 @@ def test_what_a_script_did_with_an_ephemeral_queue_stays_done_with_its_durable_o
     "starts",
     [
         ["a sms one ephemeral new", "b sms two ephemeral new", "b sms two durable done"],
-        ["a look one ephemeral new", "b sms one durable new", "c look one ephemeral done"],
-        ["a sms one ephemeral new", "b sms two durable new", "a sms three ephemeral done"],
+        ["a look one ephemeral new", "b sms one durable new", "c look one ephemeral refused"],
+        ["a look one ephemeral new", "b sms one durable new", "a look two ephemeral done"],
+        ["a sms one ephemeral new", "b sms two durable new", "a sms three ephemeral refused"],
         ["a sms one durable new", "b sms one durable done", "a sms two durable done"],
-        ["b sms one ephemeral new", "a sms one durable done", "b sms two ephemeral new"],
+        ["b sms one ephemeral new", "a sms one durable done", "b sms two ephemeral refused"],
         ["a sms one ephemeral new", "b sms two durable new", "b sms three durable done"],
-        ["a sms one durable new", "b sms two ephemeral new", "b sms three ephemeral done"],
+        ["a sms one ephemeral new", "b sms two ephemeral new", "b sms three ephemeral done"],
+        ["a sms one durable new", "b sms two ephemeral refused", "a sms three ephemeral done"],
     ],
     ids=", ".join,
 )
@@ -227,6 +248,9 @@ def test_a_script_keeps_what_it_has_done_whoever_claims_its_name_or_queue(edited
         changes = '"loyalty_queue"', f'"{queue}"', '"loyalty"', f'"{name}"'
         edited.edit(LOYALTY, *changes, save_as=f"{file}.py")
         flags = ["--ephemeral"] if kind == "ephemeral" else []
+        if outcome == "refused":
+            assert f"de {file}.py" in edited.run(f"{file}.py", *flags, *ONE, code=78)
+            continue
         consumer = kit.start(str(edited.folder / f"{file}.py"), *flags, *ONE)
         consumer.wait_for("escucha")
         kit.publish_event(event)
