@@ -40,6 +40,7 @@ class AckBatch:
         self.deliveries: list[Delivery] = []  # those that wait for the next commit
         # After a fatal error the ledger may hold half of an event, so nothing more is committed.
         self.fatal_error: Exception | None = None
+        self.aborted: list[Delivery] = []  # the batch that such an error kept from being finished
         self._broker = broker
         self._copies = copies
         self._on_acked = on_acked
@@ -60,11 +61,13 @@ class AckBatch:
         """
         if self.fatal_error:
             raise self.fatal_error
+        deliveries = self.deliveries
         try:
-            if self.deliveries:
+            if deliveries:
                 self._commit_ack_and_copy(ledger)
             self.ack_copied()
         except (FatalError, MessageRefused) as error:
+            self.aborted = deliveries
             self.abort(error)
         except BaseException as error:
             self.fatal_error = FatalError(f"a batch could not be finished: {error!r}", "batch")

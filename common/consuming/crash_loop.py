@@ -4,8 +4,9 @@ Otherwise the broker would deliver it until its delivery limit, and the healthy 
 prefetched behind it would reach that limit too.
 
 A redelivered event may have killed a process. So each start is counted on disk before the handler
-runs. The count is deleted when the handler ends, whether it succeeds or fails, and when a person
-stops the process. The counts are in the file of an SQLiteLedger.
+runs. The count is deleted when the handler ends, whether it succeeds or fails. It is also deleted
+when a person stops the process, and after a FatalError of the handler or the commit, such as a full
+disk. The counts are in the file of an SQLiteLedger.
 
 Each crash also costs every prefetched event one delivery. So a consumer that finds a count at its
 start prefetches one event at a time, until it gets one that is no redelivery (receiver.py).
@@ -49,16 +50,13 @@ def counted(ledger: Any, key: str) -> Iterator[None]:
     try:
         note_start(ledger, key)
         yield
+        forget(ledger, key)
     except BaseException as error:
         if isinstance(error, FatalError | KeyboardInterrupt) or is_debugger_quit(error):
-            with suppress(Exception):  # The program ends, and the disk may be what has failed.
-                ledger.rollback()  # The interruption may have left half of the event.
-                forget(ledger, key)
-                ledger.commit()
+            forget_without_event(ledger, key)
         elif isinstance(error, Exception):
             forget(ledger, key)
         raise
-    forget(ledger, key)
 
 
 def note_start(ledger: Any, key: str) -> None:
@@ -80,3 +78,11 @@ def forget(ledger: Any, key: str) -> None:
     """Delete the count of the message's starts, in the transaction of the event."""
     ledger.begin()
     ledger.execute(FORGET_SQL, key)
+
+
+def forget_without_event(ledger: Any, key: str) -> None:
+    """Undo what is not committed, and commit only the deletion of the message's count."""
+    with suppress(Exception):  # The program ends, and the disk may be what has failed.
+        ledger.rollback()  # The transaction may hold half of the event.
+        forget(ledger, key)
+        ledger.commit()

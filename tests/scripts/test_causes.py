@@ -186,6 +186,27 @@ def test_leaving_the_debugger_is_no_failure_and_no_crash(edited, kit):
     assert_is_handled_at_its_first_attempt(edited.kit)
 
 
+@pytest.mark.not_on_windows("it has no limit on the size of a file")
+def test_a_commit_that_finds_no_room_on_the_disk_is_no_crash(edited, kit):
+    edited.edit(LOYALTY, "event.nombre, WELCOME_POINTS", "event.nombre * 60_000, WELCOME_POINTS")
+    little_room = "import resource; resource.setrlimit(resource.RLIMIT_FSIZE, (150_000, 150_000))"
+    insert(edited, little_room, "    options = cli.")
+    kit.publish_event()
+    for _ in range(2):  # The second start is a redelivery, which is counted.
+        edited.run(LOYALTY, "--limit=1", code=78)
+    assert column(kit, "loyalty.db", "SELECT starts FROM kit_starts") == []
+    assert_is_handled_at_its_first_attempt(edited.kit)
+    assert kit.report(LOYALTY) == {"accounts": 1, "points": 100}
+
+
+def test_an_error_of_the_script_before_the_commit_is_still_a_crash(edited, kit):
+    edited.edit(LOYALTY, "basic_ack(delivery, line)", "basic_ack(delivery, line); 1 / 0")
+    kit.publish_event()
+    for _ in range(2):
+        assert edited.kit.run(str(edited.folder / LOYALTY), "--limit=1").returncode == 1
+    assert column(kit, "loyalty.db", "SELECT starts FROM kit_starts") == [1]
+
+
 def test_a_second_ctrl_c_is_no_crash(edited, kit):
     insert(edited, 'print("begun"); __import__("time").sleep(600)', WORK)
     kit.publish_event()
