@@ -9,8 +9,10 @@ from contextlib import suppress
 
 from terminal import console
 
-TIMEOUT_S = 10  # for each answer of the server
-DEADLINE_S = 30  # for the rest of the conversation, as a server may answer one byte at a time
+# A server may pause before its greeting, to put spammers off. RFC 5321 (4.5.3.2) advises five
+# minutes, but then a wrong port would stay silent for so long at each attempt.
+TIMEOUT_S = 30  # for each answer of the server
+DEADLINE_S = 90  # for the rest of the conversation, as a server may answer one byte at a time
 # The answer to the message itself may take this long (RFC 5321, 4.5.3.2.6). By then the server may
 # have delivered it, so a client that gives up sooner causes a duplicate.
 _ACCEPT_TIMEOUT_S = 600
