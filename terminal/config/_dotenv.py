@@ -22,6 +22,11 @@ _KIT_NAME = re.compile(rf"\b({'|'.join(NAMES).replace('_', '[ _-]')})\b", re.IGN
 _VARIABLE = re.compile(r"\$\{([^}:]*)(?::-([^}]*))?(\})?")
 MAX_BYTES = 1 * MB  # of the file, and also of all its values once their variables are expanded
 _MAX_LISTED = 3  # the unused lines that the warning names
+_MAIL_SETTING = re.compile("(?i)SMTP|MAIL.")  # of other programs, such as SMTP_HOST or MAIL_SERVER
+_NO_MAIL = (
+    " Sin SMTP_URL no sale ningún correo, solo se guarda: escribe"
+    " SMTP_URL=smtp://usuario:contraseña@servidor:587."
+)
 
 
 @dataclass(frozen=True)
@@ -161,25 +166,27 @@ def _expanded_parts(value: str, earlier: dict[str, str]) -> Iterator[str]:
     yield value[done:]
 
 
-def warn_of_unused_lines(folder: Path, found: Dotenv) -> None:
+def warn_of_unused_lines(folder: Path, found: Dotenv, has_smtp_url: bool) -> None:
     """Warn in one line of all that is not a setting. It is mistyped, or another program's."""
     if found.unused:
-        _warn_once(folder, tuple(found.unused.items()))
+        expects_mail = not has_smtp_url and any(map(_MAIL_SETTING.search, found.unused.values()))
+        _warn_once(folder, tuple(found.unused.items()), _NO_MAIL if expects_mail else "")
 
 
 @cache  # A command may load the settings many times.
-def _warn_once(folder: Path, unused: tuple[tuple[int, str], ...]) -> None:
+def _warn_once(folder: Path, unused: tuple[tuple[int, str], ...], advice: str) -> None:
     labels = [name or f"la línea {number}" for number, name in unused]
     meant = _misspelt_settings([name for _, name in unused])
     if len(labels) == 1:
         question = "".join(f" ¿Querías escribir {setting}?" for setting in meant)
-        return warn(f"{labels[0]}, en .env, no es un ajuste del kit y no se usa.{question}")
+        return warn(f"{labels[0]}, en .env, no es un ajuste del kit y no se usa.{question}{advice}")
     listed = ", ".join(labels[:_MAX_LISTED])
     if len(labels) > _MAX_LISTED:
         listed += f" y {len(labels) - _MAX_LISTED} más"
     pairs = ", y ".join(f"{setting} en lugar de {name}" for setting, name in meant.items())
     question = f" ¿Querías escribir {pairs}?" if meant else ""
-    warn(f"{len(labels)} líneas de .env no son ajustes del kit y no se usan: {listed}.{question}")
+    problem = f"{len(labels)} líneas de .env no son ajustes del kit y no se usan: {listed}."
+    warn(f"{problem}{question}{advice}")
 
 
 def _misspelt_settings(names: list[str]) -> dict[str, str]:

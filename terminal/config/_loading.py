@@ -41,10 +41,10 @@ def load(flags: dict[str, str | None] | None = None) -> ScriptSettings:
     _drop_stale_key_log()
     _topology.check_exchange()
     file = _dotenv.read(ROOT)
-    _dotenv.warn_of_unused_lines(ROOT, file)
     in_file = file.values
     exported = {name: _unquoted(os.environ.get(name, "")) for name in DEFAULTS}
     chosen = _set(in_file) | _set(exported) | from_flags
+    _dotenv.warn_of_unused_lines(ROOT, file, has_smtp_url="SMTP_URL" in chosen)
     parts = url_parts.parts_in(in_file) | url_parts.parts_in(_exported_parts())
     if url_parts.VHOST in from_flags:  # It takes precedence, also over the vhost of a URL.
         parts.pop(url_parts.VHOST, None)

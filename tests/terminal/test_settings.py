@@ -241,6 +241,27 @@ def test_a_line_of_another_program_stops_nothing(folder, capsys, line):
     assert "no se usa" in warning and "Querías" not in warning and SECRET not in warning
 
 
+@pytest.mark.parametrize(
+    "lines, lacks_url",
+    [
+        ("SMTP_HOST=correo", True),
+        ("A=1\nB=2\nC=3\nMAIL_HOST=correo", True),
+        ("email_host=correo\nSMTP_URL=", True),
+        ("SMTP_HOST=correo\nSMTP_URL=smtp://correo", False),
+        ("ADMIN_EMAIL=ana@eco.example", False),
+    ],
+)
+def test_the_mail_settings_of_another_program_get_the_form_of_smtp_url(
+    folder, capsys, monkeypatch, lines, lacks_url
+):
+    monkeypatch.delenv("SMTP_URL", raising=False)
+    (folder / ".env").write_text(lines, encoding="utf-8")
+    config.load()
+    [warning] = capsys.readouterr().err.splitlines()
+    for words in "Sin SMTP_URL no sale ningún correo", "SMTP_URL=smtp://usuario:contraseña@":
+        assert (words in warning) == lacks_url
+
+
 def test_all_the_lines_of_another_project_get_one_warning_with_the_hint(folder, capsys):
     lines = [f"APP_{number}=x\nAPP_{number} y {SECRET}\n" for number in range(135)]
     (folder / ".env").write_text("".join(lines) + "RETRY_DELAY=1\nQUEUE_TYPE=classic\n")
