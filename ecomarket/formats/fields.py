@@ -25,7 +25,7 @@ UUID = re.compile("-".join(_UUID_GROUPS))
 # This also matches a UUID without hyphens, in braces, or as a URN.
 ANY_UUID = re.compile(r"(?i:urn:uuid:)?\{?" + "-?".join(_UUID_GROUPS) + r"\}?", re.ASCII)
 TEXT = re.compile(r"[^\0-\x1f\x7f-\x9f\ud800-\udfff]+")
-_TIME = re.compile(  # RFC 3339, 5.6; also with a space, as its note allows, and without seconds
+TIME = re.compile(  # RFC 3339, 5.6; also with a space, as its note allows, and without seconds
     r"(?!0000|9999)[0-9]{4}-(?:0[1-9]|1[0-2])-(?:0[1-9]|[12][0-9]|3[01])[T ](?:[01][0-9]|2[0-3])"
     r":[0-5][0-9](?::[0-6][0-9](?:\.[0-9]+)?)?(?:Z|[+-](?:[01][0-9]|2[0-3]):[0-5][0-9])",
     re.IGNORECASE,
@@ -41,7 +41,7 @@ ATTRIBUTES = {  # https://github.com/cloudevents/spec/blob/v1.0.2/cloudevents/sp
     "id": (TEXT, 'Debe ser un texto, como "A-1"'),
     "source": (TEXT, 'Debe ser un texto que diga quién publica, como "/clase/node"'),
     "type": (TEXT, 'Debe ser un texto, como "UsuarioCreado"'),
-    "time": (_TIME, "Debe ser una hora con su zona, como 2026-01-31T10:00:00Z"),
+    "time": (TIME, "Debe ser una hora con su zona, como 2026-01-31T10:00:00Z"),
 }
 USER = {  # `data` of a UsuarioCreado
     "nombre": (NAME, BAD_NAME),

@@ -33,7 +33,7 @@ _FIELD_RULES = {
     "event_id": _ID_RULE,
     "user_id": _ID_RULE,
     "id": _ID_RULE,
-    "timestamp": (fields.ATTRIBUTES["time"][0], "Debe ser una hora, como 2026-01-31T10:00:00"),
+    "timestamp": (fields.TIME, "Debe ser una hora, como 2026-01-31T10:00:00"),
 }
 _USER_FIELD_RULES = {name: fields.USER[name] for name in ("email", "nombre")}
 # Each accepted spelling, in lower case, and the field that it names
@@ -184,23 +184,23 @@ def time_of(content: dict, properties) -> str:
 
     A time that cannot be read is refused only under the exact name `timestamp`."""
     timestamp = value_of(content, "timestamp")
-    pattern, _ = _FIELD_RULES["timestamp"]
-    if time := times.of_number(timestamp):
-        return time
-    if lacks_zone(content):
-        return f"{timestamp}Z"
-    if isinstance(timestamp, str) and pattern.fullmatch(timestamp):
-        return timestamp
-    if content.get("timestamp") not in (None, ""):
-        raise fields.refusal(content, "timestamp", _FIELD_RULES)
+    if not times.is_missing(timestamp):
+        if time := times.of_number(timestamp):
+            return time
+        if lacks_zone(content):
+            return f"{timestamp}Z"
+        if isinstance(timestamp, str) and fields.TIME.fullmatch(timestamp):
+            return timestamp
+        if content.get("timestamp") not in (None, ""):
+            raise fields.refusal(content, "timestamp", _FIELD_RULES)
     return times.of_timestamp(getattr(properties, "timestamp", None))
 
 
 def lacks_zone(content: dict) -> bool:
     """Return whether `timestamp` is a time without a zone. Raises MalformedEvent."""
     timestamp = value_of(content, "timestamp")
-    pattern, _ = _FIELD_RULES["timestamp"]
-    return isinstance(timestamp, str) and bool(pattern.fullmatch(f"{timestamp}Z"))
+    is_given = isinstance(timestamp, str) and not times.is_missing(timestamp)
+    return is_given and bool(fields.TIME.fullmatch(f"{timestamp}Z"))
 
 
 def _is_publisher_assigned_id(message_id: str) -> bool:

@@ -3,6 +3,7 @@
 from datetime import UTC, datetime, timedelta, timezone
 
 from common.history import now
+from ecomarket.formats.fields import TIME
 
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 # A larger timestamp is in milliseconds, as from JavaScript's Date.now(). In seconds, it would be
@@ -13,6 +14,20 @@ MAX_TIMESTAMP = 1000 * _MILLISECONDS_THRESHOLD
 
 def as_text(moment: datetime) -> str:
     return moment.isoformat(timespec="milliseconds").replace("+00:00", "Z")
+
+
+def is_missing(value: object) -> bool:
+    """Return whether an event's time is absent, or is before 1970, with or without its zone.
+
+    Go and .NET write a time that nobody has set as the year 1. As a number, it is 0 or less."""
+    if isinstance(value, int | float) and not isinstance(value, bool):
+        return value <= 0
+    if not isinstance(value, str):
+        return value is None
+    if value >= "1971":  # Nearly every time is, and needs no parsing.
+        return False
+    time = TIME.fullmatch(value) or TIME.fullmatch(f"{value}Z")
+    return time is not None and _parse_without_seconds(time[0]) < _EPOCH
 
 
 def of_timestamp(timestamp: object) -> str:

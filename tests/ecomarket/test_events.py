@@ -238,8 +238,29 @@ def test_other_data_in_place_of_the_format_is_not_dropped_in_silence():
             events.new_event("PagoAceptado", no_format)
 
 
-@pytest.mark.parametrize("event_format", ["cloudevents", "flat"])
-def test_the_first_hour_of_year_1_east_of_greenwich_has_a_day(event_format):
-    event = events.user_created("Ana", "ana@eco.example", event_format)
-    body = events.encode(event._replace(time="0001-01-01T00:00:00+01:00"))
-    assert events.decode(body).day == "0001-01-01"
+def test_the_first_hour_of_year_1_east_of_greenwich_has_a_day():
+    event = events.user_created("Ana", "ana@eco.example")
+    assert event._replace(time="0001-01-01T00:00:00+01:00").day == "0001-01-01"
+
+
+@pytest.mark.parametrize("event_type", ["UsuarioCreado", "PedidoCreado"])
+@pytest.mark.parametrize("event_format, field", [("cloudevents", "time"), ("flat", "timestamp")])
+@pytest.mark.parametrize(
+    "unset",
+    [
+        "0001-01-01T00:00:00Z",
+        "0001-01-01T00:00:00",
+        "0001-01-01T00:00:00.0000000+01:00",
+        "1969-12-31T23:59:59Z",
+        "1970-01-01T00:30:00+01:00",
+        -62135596800000,
+        0,
+    ],
+)
+def test_a_time_before_1970_counts_as_missing(event_type, event_format, field, unset):
+    written = events.new_event(event_type, event_format, nombre="Ana", email="ana@eco.example")
+    body = json.dumps(json.loads(events.encode(written)) | {field: unset}).encode()
+    sent = pika.BasicProperties(timestamp=1792625400)
+    event = events.decode(body, sent)
+    event = event if event_type == "UsuarioCreado" else events.completed(event, sent)
+    assert (event.time, event.lacks_zone) == ("2026-10-21T23:30:00.000Z", False)
