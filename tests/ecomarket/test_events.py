@@ -3,6 +3,7 @@
 import copy
 import json
 import pickle
+import random
 import uuid
 
 import pika
@@ -264,3 +265,13 @@ def test_a_time_before_1970_counts_as_missing(event_type, event_format, field, u
     event = events.decode(body, sent)
     event = event if event_type == "UsuarioCreado" else events.completed(event, sent)
     assert (event.time, event.lacks_zone) == ("2026-10-21T23:30:00.000Z", False)
+
+
+def test_a_program_that_seeds_random_still_gets_a_new_id_for_each_event_and_user():
+    ids, state = set(), random.getstate()
+    for _ in range(200):
+        random.seed(42)
+        event = events.user_created("Ana", "ana@eco.example")
+        ids |= {event.id, event.user_id}
+    random.setstate(state)
+    assert len(ids) == 400
