@@ -55,9 +55,10 @@ def wanted(found: DeadLetter, options: Namespace) -> bool:
 
 
 def _matches_id(found: DeadLetter, wanted_id: str) -> bool:
-    """Return whether `wanted_id` is the dead letter's event id or its message_id.
+    """Return whether `wanted_id` is the id that the screen shows, the message_id or the event's.
 
-    The end of the event id also matches, because the screen shows only that part.
+    They may differ in a flat event of a consumer's own type. The end of the first also matches,
+    because the screen shows only that part.
     """
     is_its_end = len(wanted_id) >= console.SHORT_ID and found.id.endswith(wanted_id)
-    return is_its_end or wanted_id in (found.id, found.message_id)
+    return is_its_end or wanted_id in (found.id, found.message_id, found.event.id)

@@ -94,8 +94,8 @@ class Ledger(StateFile, SQLiteLedger):
         if stored not in (None, checksum, checksums.of_person(event)):
             raise ReusedId(
                 f"el id {shown(event.id)} ya se usó con otra persona, otros datos u otro tipo de"
-                " evento: publícalo de nuevo con un id propio, y con otro user_id si también se"
-                " repite"
+                " evento. ¿Es el mismo evento, enviado otra vez? Entonces descártalo. Si es otro,"
+                " publícalo de nuevo con un id propio, y con otro user_id si también se repite"
             )
         return False
 

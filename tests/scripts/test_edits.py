@@ -353,6 +353,19 @@ def test_what_a_copy_stored_in_format_9_is_reported_and_stays_done(edited, kit, 
 # ---------------------------------------------------------------- fields, types and delays
 
 
+def test_an_order_that_is_sent_again_with_a_new_time_is_discarded_by_its_own_id(edited, kit):
+    edited.edit(LOYALTY, "declare=declare)", 'declare=declare, types=["PedidoCreado"])')
+    for number in 7, 8:
+        for created_at in "10:00:00", "10:00:05":
+            order = {"event_type": "PedidoCreado", "event_id": f"pedido-{number}"}
+            kit.publish(json.dumps(order | {"created_at": created_at}).encode())
+    printed = edited.run(LOYALTY, "--limit", "4")
+    assert printed.index("¿Es el mismo evento") < printed.index("con un id propio")
+    kit.call_ok(DEAD, "--discard", "--error", "ReusedId", "--id", "pedido-7", "--yes")
+    [(_, body)] = kit.messages("dead_letter_queue")
+    assert json.loads(body)["event_id"] == "pedido-8"
+
+
 @pytest.mark.parametrize("event_format", ["cloudevents", "flat"])
 def test_a_field_survives_the_outbox_the_retries_and_a_replay(edited, kit, event_format):
     publisher = "events_publisher_levels.py"
