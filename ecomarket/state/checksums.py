@@ -11,14 +11,19 @@ from ecomarket.events import Event
 from ecomarket.formats import flat
 from ecomarket.formats.fields import plain_type
 
+_MARKS_OF_WHOLE_FLOAT = ".0,", ".0]", ".0}", "e+"  # JSON writes such numbers as 30.0 and 1e+16.
+_to_sorted_json = json.JSONEncoder(sort_keys=True, check_circular=False).encode
+
 
 def of_data(event: Event) -> int:
     """Return the checksum of all that an event says, which counts unless it is a sign-up.
 
     Of the envelope, only the type counts. The order of keys and the JSON's spelling do not."""
     data = flat.without(event.data, flat.ENVELOPE) if event.is_flat else event.data
-    content = json.loads(json.dumps([data, event.other_data]), parse_float=_as_number)
-    return _checksum(json.dumps([plain_type(event.type), content], sort_keys=True))
+    text = _to_sorted_json([plain_type(event.type), [data, event.other_data]])
+    if any(mark in text for mark in _MARKS_OF_WHOLE_FLOAT):  # Few events need this second pass.
+        text = _to_sorted_json(json.loads(text, parse_float=_as_number))
+    return _checksum(text)
 
 
 def of_person(event: Event) -> int:
