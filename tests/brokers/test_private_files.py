@@ -1,11 +1,13 @@
 """Only its owner can read a file in which the kit writes a password, or a folder made for one."""
 
 import os
+from contextlib import nullcontext
 from functools import partial
 from pathlib import Path
 
 import pytest
 
+from terminal.config import KitError
 from tests.support.settings import replace_folder
 from tools.brokers import node as nodes
 from tools.brokers.node_folder import runtime_folder
@@ -53,6 +55,25 @@ def test_env_is_private_from_the_start_and_so_needs_no_chmod(dotenv, monkeypatch
     assert not dotenv_file.write(dotenv, PASSWORD)
     assert dotenv.read_text() == "RETRY_DELAYS=1\nRABBITMQ_PASSWORD=luna7\n"
     assert list(dotenv.parent.iterdir()) == [dotenv] and not open_to_others(dotenv)
+
+
+@pytest.mark.parametrize("is_refused", [False, True])
+def test_for_windows_the_file_is_made_in_a_private_folder_that_does_not_stay(
+    dotenv, monkeypatch, is_refused
+):
+    def replace(unfinished, target, replace=os.replace):
+        folder = Path(unfinished).parent
+        assert folder.parent == dotenv.parent and not open_to_others(folder)
+        if is_refused:
+            raise PermissionError
+        replace(unfinished, target)
+
+    monkeypatch.setattr("terminal.windows.IS_WINDOWS", True)
+    monkeypatch.setattr(os, "replace", replace)
+    with pytest.raises(KitError) if is_refused else nullcontext():
+        write_private_file(dotenv, "luna7")
+    assert dotenv.read_text() == ("RETRY_DELAYS=1\n" if is_refused else "luna7")
+    assert list(dotenv.parent.iterdir()) == [dotenv]
 
 
 def test_an_env_that_already_has_the_password_becomes_private_too(dotenv):

@@ -4,10 +4,10 @@ import os
 import stat
 import tempfile
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
 from pathlib import Path
 
-from terminal import console
+from terminal import console, windows
 from terminal.config import KitError
 
 
@@ -30,19 +30,34 @@ def write_private_file(file: Path, text: str) -> None:
         for folder in reversed(target.parents):  # parents=True would give the mode to the last only
             if not folder.is_dir():
                 folder.mkdir(mode=0o700, exist_ok=True)
-        handle, unfinished = tempfile.mkstemp(prefix=f"{target.name}.", dir=target.parent)
-        try:
-            with open(handle, "w", encoding="utf-8") as opened:
-                opened.write(text)
-            with suppress(OSError):  # Under sudo, the owner would be locked out of their file.
-                if hasattr(os, "chown"):
-                    os.chown(unfinished, target.stat().st_uid, -1)
-            os.replace(unfinished, target)
-        except BaseException:
-            os.unlink(unfinished)
-            raise
+        with _folder_for_private_file(target.parent) as beside:
+            _replace_with_new_file(target, text, beside)
     except OSError as error:
         raise KitError(f"No se puede escribir {file}: {console.reason(error)}.") from None
+
+
+def _folder_for_private_file(parent: Path) -> AbstractContextManager[str]:
+    """Return a folder on the drive of `parent`, in which mkstemp() makes a private file.
+
+    On Windows, a file takes the permissions of the folder in which it is made, and keeps them when
+    it moves. There only mkdtemp() sets private ones. No real Windows has tried this."""
+    if windows.IS_WINDOWS:
+        return tempfile.TemporaryDirectory(dir=parent, ignore_cleanup_errors=True)
+    return nullcontext(str(parent))
+
+
+def _replace_with_new_file(target: Path, text: str, folder: str) -> None:
+    handle, unfinished = tempfile.mkstemp(prefix=f"{target.name}.", dir=folder)
+    try:
+        with open(handle, "w", encoding="utf-8") as opened:
+            opened.write(text)
+        with suppress(OSError):  # Under sudo, the owner would be locked out of their file.
+            if hasattr(os, "chown"):
+                os.chown(unfinished, target.stat().st_uid, -1)
+        os.replace(unfinished, target)
+    except BaseException:
+        os.unlink(unfinished)
+        raise
 
 
 def make_private(path: Path) -> None:
