@@ -80,6 +80,14 @@ def forget(ledger: Any, key: str) -> None:
     ledger.execute(FORGET_SQL, key)
 
 
+def is_fault_of_event(error: Exception | None) -> bool:
+    """Return whether a commit has failed because a row breaks a deferred constraint.
+
+    It would fail again at each start, so that counts as a crash."""
+    cause = getattr(error, "__cause__", None)
+    return getattr(cause, "sqlite_errorname", "").startswith("SQLITE_CONSTRAINT")
+
+
 def forget_without_event(ledger: Any, key: str) -> None:
     """Undo what is not committed, and commit only the deletion of the message's count."""
     with suppress(Exception):  # The program ends, and the disk may be what has failed.

@@ -733,8 +733,9 @@ class Subscriber:
         if users == [self] and self._has_unfinished_work():
             with suppress(Exception):  # the ledger may have no rollback(), or be closed
                 self.ledger.rollback()  # type: ignore[union-attr]
-            for key in filter(None, map(self._crash_key, self._batch.aborted)):
-                crash_loop.forget_without_event(self.ledger, key)  # A failed commit is no crash.
+            if not crash_loop.is_fault_of_event(self._batch.fatal_error):
+                for key in filter(None, map(self._crash_key, self._batch.aborted)):
+                    crash_loop.forget_without_event(self.ledger, key)  # A full disk is no crash.
 
     def _close(self) -> None:
         has_unacked = self._has_unfinished_work() or bool(self._copies.originals)

@@ -19,6 +19,7 @@ from common import (
     Subscriber,
     connect,
 )
+from common.consuming.crash_loop import MAX_STARTS
 from common.errors import is_debugger_quit
 from common.exchange import declare
 from common.ledger import sqlite
@@ -151,6 +152,25 @@ def test_leaving_the_debugger_ends_run_and_returns_the_event(kit, settings):
     Subscriber("billing", settings, idle_timeout=30).run(QUEUE, handler)
     kit.wait_for_depth(QUEUE, 1)
     assert kit.depth(f"{QUEUE}.retry.5s") == 0
+
+
+@pytest.mark.any_broker
+def test_an_event_that_breaks_a_deferred_constraint_becomes_a_dead_letter(kit, settings, tmp_path):
+    tables = """PRAGMA foreign_keys = ON; CREATE TABLE IF NOT EXISTS users (id PRIMARY KEY);
+    CREATE TABLE IF NOT EXISTS bills (user REFERENCES users DEFERRABLE INITIALLY DEFERRED);"""
+
+    def start():
+        ledger = Ledger(tmp_path / "ledger.db", TABLES + tables)
+        with closing(ledger.db):
+            subscriber = Subscriber("billing", settings, ledger, decode=lambda *_: 1, limit=1)
+            subscriber.run(QUEUE, lambda _, db: db.execute("INSERT INTO bills VALUES (7)"))
+
+    for _ in range(MAX_STARTS + 1):
+        with pytest.raises(FatalError, match="FOREIGN KEY"):
+            start()
+    start()
+    [(properties, _)] = kit.messages("dead_letter_queue")
+    assert properties.headers["x-error-type"] == "CrashLoop"
 
 
 START = """import logging, sys
