@@ -9,7 +9,7 @@ from hashlib import blake2b
 
 from ecomarket.database import StateFile
 
-_DIGEST_BYTES = 8  # It only has to tell apart the addresses of one user's id.
+_DIGEST_BYTES = 8
 # No id has a line break. A key of format 12 begins with two. One of format 11 begins with one, and
 # has the address. So a range of the table's index holds all that is left to migrate.
 _NOT_MIGRATED = "event_id >= char(10, 32) AND event_id < char(11)"
@@ -18,7 +18,8 @@ _VACUUM_IS_DUE = "\nvacuum"  # This row lies in that range, so a killed migratio
 
 def key_of(user_id: str, email: str, scope: str) -> str:
     digest = blake2b(f"{user_id}\n{email.lower()}".encode(), digest_size=_DIGEST_BYTES)
-    return f"\n\n{user_id}\t{digest.hexdigest()}\t{scope}"
+    front = "" if "@" in user_id else user_id  # Some publishers use the address as the id.
+    return f"\n\n{front}\t{digest.hexdigest()}\t{scope}"
 
 
 def migrate(ledger: StateFile) -> None:
@@ -35,8 +36,9 @@ def migrate(ledger: StateFile) -> None:
     )
     ledger.execute("COMMIT /* migration */")  # A handler's COMMIT must not reuse it.
     ledger.execute("VACUUM")  # The old keys are still in the unused parts of the file's pages.
-    ledger.execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchall()  # It overwrites those pages.
-    ledger.execute("DELETE FROM done WHERE event_id = ?", _VACUUM_IS_DUE)
+    [(is_blocked, *_)] = ledger.execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchall()
+    if not is_blocked:  # While another program reads the old pages, they cannot be overwritten.
+        ledger.execute("DELETE FROM done WHERE event_id = ?", _VACUUM_IS_DUE)
 
 
 def _migrated_key(key: str) -> str:

@@ -79,6 +79,15 @@ def test_a_migration_that_is_killed_is_finished_by_the_next_start(state, stateme
     assert_is_migrated_at_the_next_start(state)
 
 
+def test_a_migration_beside_a_reader_is_finished_by_the_next_start(state):
+    with closing(sqlite3.connect(state / "analytics.db")) as reader:
+        reader.execute("BEGIN")
+        reader.execute("SELECT count(*) FROM done").fetchall()
+        Ledger(state, "analytics").db.close()
+        reader.rollback()
+        assert_is_migrated_at_the_next_start(state)
+
+
 def test_several_processes_may_begin_to_migrate_one_file(state):
     with ThreadPoolExecutor(4) as processes:
         list(processes.map(lambda _: Ledger(state, "analytics").db.close(), range(4)))
