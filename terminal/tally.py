@@ -219,10 +219,11 @@ class Tally:
         elif self.outbox and unconfirmed:
             flags = [flag for flag, name, *_ in SETTINGS if vars(self.options).get(name)]
             same = f" y los mismos ajustes ({', '.join(flags)})" * bool(flags)
+            rebuild = " --rebuild" if getattr(self.options, "rebuild", False) else ""
             console.print_error(
                 f"Eventos sin confirmar: {unconfirmed}. Están en"
                 f" {self.outbox.path} y se envían con python"
-                f" events_publisher_levels.py --resume{same}."
+                f" events_publisher_levels.py --resume{rebuild}{same}."
             )
 
     def exit_code(self) -> int:
