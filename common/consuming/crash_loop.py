@@ -5,8 +5,8 @@ prefetched behind it would reach that limit too.
 
 A redelivered event may have killed a process. So each start is counted on disk before the handler
 runs. The count is deleted when the handler ends, whether it succeeds or fails. It is also deleted
-when a person stops the process, and after a FatalError that is not the event's fault, such as a full
-disk. The counts are in the file of an SQLiteLedger.
+when a person stops the process, and after a FatalError that is not the event's fault, such as a
+full disk. The counts are in the file of an SQLiteLedger.
 
 Each crash also costs every prefetched event one delivery. So a consumer that finds a count at its
 start prefetches one event at a time, until it gets one that is no redelivery (receiver.py).
