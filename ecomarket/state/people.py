@@ -14,6 +14,10 @@ _DIGEST_BYTES = 8
 # has the address. So a range of the table's index holds all that is left to migrate.
 _NOT_MIGRATED = "event_id >= char(10, 32) AND event_id < char(11)"
 _VACUUM_IS_DUE = "\nvacuum"  # This row lies in that range, so a killed migration is taken up again.
+_TABLES_WITHOUT_KEY = """SELECT name FROM sqlite_master AS t
+    WHERE type = 'table' AND rootpage > 0 AND name NOT GLOB 'sqlite_*'
+    AND NOT EXISTS (SELECT 1 FROM pragma_table_info(t.name) WHERE pk)
+    AND NOT EXISTS (SELECT 1 FROM pragma_index_list(t.name))"""
 
 
 def key_of(user_id: str, email: str, scope: str) -> str:
@@ -34,11 +38,22 @@ def migrate(ledger: StateFile) -> None:
         f" WHERE {_NOT_MIGRATED} AND event_id != ?",
         _VACUUM_IS_DUE,
     )
+    _keep_rowids(ledger)
     ledger.execute("COMMIT /* migration */")  # A handler's COMMIT must not reuse it.
     ledger.execute("VACUUM")  # The old keys are still in the unused parts of the file's pages.
     [(is_blocked, *_)] = ledger.execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchall()
     if not is_blocked:  # While another program reads the old pages, they cannot be overwritten.
         ledger.execute("DELETE FROM done WHERE event_id = ?", _VACUUM_IS_DUE)
+
+
+def _keep_rowids(ledger: StateFile) -> None:
+    """Give an empty index to each table that has no key and no index.
+
+    VACUUM renumbers the rows of such a table, and a handler may use those numbers. The index stays,
+    because another process may be about to run its own VACUUM."""
+    for [table] in ledger.execute(_TABLES_WITHOUT_KEY).fetchall():
+        name = table.replace('"', '""')
+        ledger.execute(f'CREATE INDEX "kit_rowids_of_{name}" ON "{name}" (0 + 0) WHERE 0')
 
 
 def _migrated_key(key: str) -> str:

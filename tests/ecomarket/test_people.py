@@ -19,6 +19,7 @@ pytestmark = pytest.mark.windows(reason="Windows locks SQLite's files in its own
 PEOPLE = 500
 SCOPES = "", "sms_queue"
 SCRIPTS = [(2, "look.py", "look_queue", ""), (5, "sms.py", "sms_queue", "sms_queue")]
+COUPONS = '[mis "cupones"]'  # a student's table without a key, whose rowid is a coupon's number
 DIES_BEFORE = """
 import os, pathlib, sys
 from ecomarket.state.ledger import Ledger
@@ -43,6 +44,10 @@ def state(tmp_path):
         db.executemany("INSERT INTO done VALUES (?, 1800000000, 7)", zip(keys))
         insert = "INSERT INTO kit_scripts (rowid, file, queue, scope) VALUES (?, ?, ?, ?)"
         db.executemany(insert, SCRIPTS)
+        db.execute(f"CREATE TABLE {COUPONS} (code)")
+        db.execute(f"INSERT INTO {COUPONS} (rowid, code) VALUES (7, 'A')")
+        db.execute("CREATE TABLE visits (id INTEGER PRIMARY KEY AUTOINCREMENT)")
+        db.execute("CREATE VIEW codes AS SELECT 1")
     return tmp_path
 
 
@@ -65,6 +70,7 @@ def assert_is_migrated_at_the_next_start(state) -> None:
             assert known == list(range(first, PEOPLE, 2))
         # A vacuum may number a table's rows anew, and row 1 of this one would be a claim.
         assert ledger.execute("SELECT rowid, * FROM kit_scripts").fetchall() == SCRIPTS
+        assert ledger.execute(f"SELECT rowid, * FROM {COUPONS}").fetchall() == [(7, "A")]
 
 
 def test_the_people_of_format_11_stay_known_in_their_scope_and_no_address_stays(state):
