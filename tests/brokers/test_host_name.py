@@ -10,7 +10,7 @@ from terminal.broker.greeting import read_greeting
 from tools.board.log import Log
 from tools.board.server import Server
 from tools.classroom import network
-from tools.judge.fake_service import FakeService
+from tools.judge.harness.fake_service import FakeService
 
 ROUTES = """
 IPv4 Tabla de enrutamiento

@@ -9,7 +9,8 @@ from tests.support.grading import rows, write
 from tests.support.other_languages import class_path, node
 from tools.brokers import compose, discovery
 from tools.commands import grade
-from tools.judge import brokers, guard
+from tools.judge import brokers
+from tools.judge.hand_in import guard
 
 __all__ = ["class_path", "node"]  # fixtures that tests/docs uses too
 

@@ -5,8 +5,8 @@ import sys
 
 import pytest
 
-from tools.judge import effects
-from tools.judge.effects import PointsDatabaseReader, SizeLimitExceeded
+from tools.judge.harness import effects
+from tools.judge.harness.effects import PointsDatabaseReader, SizeLimitExceeded
 
 pytestmark = pytest.mark.windows(reason="the judge reads files that another process has open")
 COMMITS = 1000

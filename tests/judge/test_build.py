@@ -16,11 +16,14 @@ from tests.support.student_programs import stage_solution
 from tools.board.export import render_standalone_page
 from tools.brokers import discovery
 from tools.commands import build
-from tools.judge import batch, brokers, jobs, load, progress, report
+from tools.judge import brokers
+from tools.judge.gradebook import batch, jobs
+from tools.judge.gradebook.table import ResultsCsvWriter
+from tools.judge.harness import load, report
 from tools.judge.results import BuildResult, ChallengeResult, Violation
-from tools.judge.skeleton import SKELETONS
-from tools.judge.stage_grading import StageJudge
-from tools.judge.table import ResultsCsvWriter
+from tools.judge.stages import progress
+from tools.judge.stages.grading import StageJudge
+from tools.judge.stages.skeleton import SKELETONS
 
 pytestmark = pytest.mark.slow
 

@@ -13,8 +13,9 @@ from tests.support.handout_project import ACK, ADDRESS, BIND_DEAD_LETTERS, REJEC
 from tests.support.pages import read
 from tests.support.paths import ROOT
 from tools.commands import build, grade
-from tools.judge import address, jobs, submission
-from tools.judge.hints import REASONS
+from tools.judge.gradebook import jobs
+from tools.judge.hand_in import address, submission
+from tools.judge.stages.hints import REASONS
 from tools.system.ports import free_port
 
 pytestmark = [
@@ -129,7 +130,7 @@ def test_a_consumer_finds_the_user_in_id(kit, consumer):
 
 
 def test_a_retry_whose_body_was_written_again_is_no_accepted_event(kit, consumer, monkeypatch):
-    monkeypatch.setattr("tools.judge._course_stages.MAX_EVENTS_OFFERED", 2)
+    monkeypatch.setattr("tools.judge.stages.course_checks.MAX_EVENTS_OFFERED", 2)
     retry = f'channel.basic_publish("", "dead_letter_queue", json.dumps(event | {{"n": 1}})); {ACK}'
     failure = stage_of_variant(kit, consumer, 3, ACK, retry).failure
     assert failure.why == "not accepted"

@@ -20,11 +20,11 @@ from tests.support.paths import ROOT
 from tests.support.student_programs import NUMBERS, page_of_solutions, solution, starter
 from tests.support.waiting import wait_until
 from tools.commands.grade import print_result
-from tools.judge.challenges import CHALLENGES
-from tools.judge.history import JournalEntry, RunHistory, ScenarioEvent
-from tools.judge.jobs import parse_challenge_number
-from tools.judge.program import ProgramUnderTest
-from tools.judge.rules import check_rules
+from tools.judge.challenges.rules import check_rules
+from tools.judge.challenges.scenarios import CHALLENGES
+from tools.judge.gradebook.jobs import parse_challenge_number
+from tools.judge.harness.history import JournalEntry, RunHistory, ScenarioEvent
+from tools.judge.harness.program import ProgramUnderTest
 
 pytestmark = pytest.mark.windows(reason="the judge starts and kills programs without POSIX signals")
 

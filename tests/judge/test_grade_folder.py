@@ -15,7 +15,9 @@ from tests.support.paths import ROOT
 from tests.support.student_programs import NUMBERS, changed, solution, starter
 from tools.brokers import discovery
 from tools.commands import grade
-from tools.judge import brokers, jobs, submission, table
+from tools.judge import brokers
+from tools.judge.gradebook import jobs, table
+from tools.judge.hand_in import submission
 
 pytestmark = pytest.mark.any_broker
 

@@ -9,15 +9,15 @@ from terminal import console
 from tests.support.browser import HOSTILE as HOSTILE_NAMES
 from tests.support.student_programs import solution, starter
 from tools.commands.grade import print_result
-from tools.judge import harness
-from tools.judge.challenges import (
+from tools.judge.challenges.grading import grade
+from tools.judge.challenges.scenarios import (
     CHALLENGES,
     Challenge,
     kill_before_ack,
     start_and_warm_up_program,
     wait_until_done_or_stalled,
 )
-from tools.judge.grading import grade
+from tools.judge.harness import harness
 
 pytestmark = pytest.mark.any_broker
 

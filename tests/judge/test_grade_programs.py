@@ -22,9 +22,9 @@ from tests.judge.variants import (
 from tests.support.grading import judged, judged_file
 from tests.support.paths import ROOT
 from tests.support.student_programs import NUMBERS, changed, solution, starter
-from tools.judge.harness import Harness
-from tools.judge.program import ProgramUnderTest
-from tools.judge.recorder import HistoryRecorder
+from tools.judge.harness.harness import Harness
+from tools.judge.harness.program import ProgramUnderTest
+from tools.judge.harness.recorder import HistoryRecorder
 
 pytestmark = pytest.mark.faults
 

@@ -11,7 +11,8 @@ from terminal import cli, config
 from tests.support.grading import judged, run_in_copy, write
 from tests.support.student_programs import changed, solution
 from tools.commands import grade
-from tools.judge import brokers, guard
+from tools.judge import brokers
+from tools.judge.hand_in import guard
 from tools.system.ports import free_port
 
 needs_node = pytest.mark.skipif(not shutil.which("node"), reason="no Node on this machine")

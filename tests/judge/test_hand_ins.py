@@ -12,8 +12,9 @@ from dotenv import dotenv_values
 
 from tests.support.paths import ROOT
 from tests.support.student_programs import starter
-from tools.judge import jobs, rows, submission
-from tools.judge.hand_in import list_launches
+from tools.judge.gradebook import jobs, rows
+from tools.judge.hand_in import submission
+from tools.judge.hand_in.launches import list_launches
 
 needs_links = pytest.mark.not_on_windows("a symbolic link needs a privilege there")
 

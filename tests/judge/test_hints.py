@@ -9,8 +9,8 @@ from tests.support.pages import read
 from tests.support.running import Running
 from tests.support.student_programs import skeleton_with
 from tests.support.waiting import wait_until
-from tools.judge import submission
-from tools.judge.hints import REASONS
+from tools.judge.hand_in import submission
+from tools.judge.stages.hints import REASONS
 from tools.system.ports import free_port
 
 pytestmark = [pytest.mark.slow, pytest.mark.any_broker]

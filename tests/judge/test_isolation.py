@@ -8,9 +8,9 @@ import pytest
 
 from tests.support.grading import rows, run_in_copy, write
 from tests.support.paths import ROOT
-from tools.judge import hand_in
+from tools.judge.gradebook.table import ResultsCsvWriter
+from tools.judge.hand_in import launches
 from tools.judge.results import ungraded_result
-from tools.judge.table import ResultsCsvWriter
 
 TOPOLOGY = (ROOT / "ecomarket" / "__init__.py").read_text("utf-8")
 USES_THE_KIT = "from terminal import cli\nfrom ecomarket import EXCHANGE\nprint(EXCHANGE)"
@@ -29,7 +29,7 @@ def run(tmp_path):
 
 def choose(file, root=None):
     """Return the names of what is copied with the file, and of what does not fit."""
-    launch = hand_in.list_launches(file, root)[0]
+    launch = launches.list_launches(file, root)[0]
     return [
         {path.relative_to(launch.root).as_posix() for path in paths}
         for paths in (launch.paths, launch.too_large)
@@ -46,7 +46,7 @@ def test_a_program_finds_all_of_its_students_folder_whatever_its_source_names(ru
 
 
 def test_virtual_environments_hidden_folders_and_the_kits_env_file_stay_out(tmp_path, monkeypatch):
-    monkeypatch.setattr(hand_in, "ROOT", tmp_path)
+    monkeypatch.setattr(launches, "ROOT", tmp_path)
     venv.create(tmp_path / "entorno", symlinks=os.name != "nt")
     names = "ana.py", ".env", ".state/a", "node_modules/a.js", "mio/.env", "mio/__pycache__/a.pyc"
     write(tmp_path, dict.fromkeys(names, ""))
@@ -54,7 +54,7 @@ def test_virtual_environments_hidden_folders_and_the_kits_env_file_stay_out(tmp_
 
 
 def test_past_the_limit_of_files_the_nearest_and_smallest_are_copied(tmp_path, monkeypatch):
-    monkeypatch.setattr(hand_in, "MAX_FILES", 4)
+    monkeypatch.setattr(launches, "MAX_FILES", 4)
     sizes = {"src/ana.py": 1, "src/datos.json": 90, "a.txt": 5, "b.txt": 6, "c.txt": 7}
     sizes |= {f"paquete/{number}.py": 1 for number in range(3)}
     write(tmp_path, {name: "x" * size for name, size in sizes.items()})
@@ -66,7 +66,7 @@ def test_past_the_limit_of_files_the_nearest_and_smallest_are_copied(tmp_path, m
 
 @pytest.mark.parametrize("limit, value", [("MAX_FILES", 10), ("MAX_BYTES", 100)])
 def test_documents_take_the_place_of_nothing_that_is_larger(tmp_path, monkeypatch, limit, value):
-    monkeypatch.setattr(hand_in, limit, value)
+    monkeypatch.setattr(launches, limit, value)
     own = {"ana.py": "", "datos.json": "x" * 40, "lib/cliente.jar": "x" * 40}
     documents = [f"{folder}{n}.pdf" for n in range(20) for folder in ("", "lib/", f"alumno{n}/")]
     write(tmp_path, own | dict.fromkeys(documents, "x" * 5))
@@ -75,7 +75,7 @@ def test_documents_take_the_place_of_nothing_that_is_larger(tmp_path, monkeypatc
 
 
 def test_screenshots_do_not_take_their_folders_modules_out_of_the_copy(tmp_path, monkeypatch):
-    monkeypatch.setattr(hand_in, "MAX_BYTES", 100)
+    monkeypatch.setattr(launches, "MAX_BYTES", 100)
     write(tmp_path, dict.fromkeys(("ana.py", "app/ajustes.py", "app/1.png", "app/2.png"), "x" * 30))
     assert choose(tmp_path / "ana.py")[1] == {"app/2.png"}
 

@@ -13,7 +13,7 @@ import pytest
 
 from tests.support.grading import judge_of, outcome
 from tests.support.student_programs import skeleton_with
-from tools.judge import reference
+from tools.judge.stages import reference
 
 SOLUTION = dedent(reference.PYTHON.code_for_stage(8))
 INDEPENDENT = "the statement and the one before it do not depend on each other"

@@ -12,8 +12,9 @@ from tests.support.pages import read
 from tests.support.paths import ROOT
 from tests.support.student_programs import solution
 from tools.commands import grade
-from tools.judge import batch, hand_in, jobs
-from tools.judge.program import find_last_words
+from tools.judge.gradebook import batch, jobs
+from tools.judge.hand_in import launches
+from tools.judge.harness.program import find_last_words
 from tools.judge.results import ALL_CHECKED_PASSED
 
 pytestmark = pytest.mark.any_broker
@@ -324,7 +325,7 @@ def test_a_classmates_loose_package_json_does_not_stop_a_program(table_of):
 
 
 def test_a_program_that_fails_is_told_what_did_not_fit_into_its_copy(table_of, monkeypatch):
-    monkeypatch.setattr(hand_in, "MAX_BYTES", 3000)
+    monkeypatch.setattr(launches, "MAX_BYTES", 3000)
     files = {"reto1.py": "open('datos.json')", "datos.json": "x" * 4000, "reto4.py": solution(4)}
     table = table_of(files | {f"{number}.pdf": "x" * 2500 for number in range(9)})
     assert "en la copia faltaba datos.json, " in table["reto1.py"]["frase"]

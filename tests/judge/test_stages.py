@@ -24,15 +24,15 @@ from tests.support.student_programs import (
     stage_solution,
 )
 from tests.support.waiting import wait_until
-from tools.judge import reference, stages
-from tools.judge.declarations import DeclarationTracker
-from tools.judge.effects import EffectsFileReader
-from tools.judge.hints import REASONS, format_risk_warning, format_warning
-from tools.judge.history import Delivery, ScenarioEvent
-from tools.judge.load import MAX_PAUSE_S
-from tools.judge.recorder import HistoryRecorder
-from tools.judge.stage_grading import StageJudge
-from tools.judge.stage_rules import first_violation
+from tools.judge.harness.effects import EffectsFileReader
+from tools.judge.harness.history import Delivery, ScenarioEvent
+from tools.judge.harness.load import MAX_PAUSE_S
+from tools.judge.harness.recorder import HistoryRecorder
+from tools.judge.stages import reference, stages
+from tools.judge.stages.grading import StageJudge
+from tools.judge.stages.hints import REASONS, format_risk_warning, format_warning
+from tools.judge.stages.rules import first_violation
+from tools.judge.vhost.declarations import DeclarationTracker
 from tools.system.ports import free_port
 from tools.trace import risks
 
@@ -390,7 +390,7 @@ def test_a_broker_that_dies_is_not_blamed_on_the_program(own_kit, tmp_path):
 @pytest.mark.any_broker
 @pytest.mark.not_on_windows("it freezes the broker with SIGSTOP")
 def test_a_broker_that_stalls_gives_no_verdict(own_kit, tmp_path, monkeypatch):
-    monkeypatch.setattr("tools.judge.stage_grading.MAX_RUNS", 1)
+    monkeypatch.setattr("tools.judge.stages.grading.MAX_RUNS", 1)
     with stage_in_progress(own_kit, tmp_path) as result:
         own_kit.node.freeze()
         time.sleep(MAX_PAUSE_S + 1)  # the length of the stall is the input of this test

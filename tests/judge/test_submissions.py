@@ -14,10 +14,12 @@ from tests.support.grading import judged
 from tests.support.running import Running
 from tests.support.student_programs import NUMBERS, changed, solution, stage_solution, starter
 from tools.commands import grade as grade_command
-from tools.judge import batch, brokers, jobs, submission
-from tools.judge._no_proxy import no_proxy_variables
-from tools.judge.grading import grade
-from tools.judge.rows import summarize_result
+from tools.judge import brokers
+from tools.judge.challenges.grading import grade
+from tools.judge.gradebook import batch, jobs
+from tools.judge.gradebook.rows import summarize_result
+from tools.judge.hand_in import submission
+from tools.judge.hand_in.no_proxy import no_proxy_variables
 from tools.system.ports import free_port
 
 pytestmark = pytest.mark.any_broker
@@ -139,7 +141,7 @@ def test_a_retry_queue_left_by_a_run_by_hand_is_neither_used_nor_deleted(kit, tm
 
 
 def test_a_database_that_grows_without_end_is_one_sentence(shared_node, tmp_path, monkeypatch):
-    monkeypatch.setattr("tools.judge.effects.MAX_DATABASE_MB", 1)
+    monkeypatch.setattr("tools.judge.harness.effects.MAX_DATABASE_MB", 1)
     grow = 'db.execute("CREATE TABLE big AS SELECT zeroblob(2000000)"); db.commit()\n'
     result = judged(shared_node, changed(solution(1), ((CONSUMES, grow + CONSUMES),)), 1, tmp_path)
     assert result.verdict == "ungraded" and "loyalty.db pasa de 1 MB" in result.reason
@@ -179,7 +181,7 @@ def test_a_challenge_without_a_broker_ends_in_one_sentence(number, tmp_path):
 
 @pytest.mark.heavy(reason="it waits until the time limit of the judge has passed")
 def test_a_right_and_slow_program_is_told_its_pace(shared_node, tmp_path, monkeypatch):
-    monkeypatch.setattr("tools.judge.grading.TIME_LIMIT_S", 15)
+    monkeypatch.setattr("tools.judge.challenges.grading.TIME_LIMIT_S", 15)
     (file := tmp_path / "lento.py").write_text(
         solution(1).replace("WORK_S = 0.02", "WORK_S = 1.2"), encoding="utf-8"
     )

@@ -7,8 +7,9 @@ import pytest
 
 from tests.support.student_programs import starter
 from tools.commands import arguments, build, grade
-from tools.judge import batch, brokers, jobs
+from tools.judge import brokers
 from tools.judge.display import JUDGED_AS_COURSE_NOTICE
+from tools.judge.gradebook import batch, jobs
 from tools.judge.results import ChallengeResult, Violation
 
 pytestmark = [pytest.mark.slow, pytest.mark.any_broker]
@@ -36,8 +37,8 @@ def run(tmp_path, monkeypatch, capsys):
     """Return a function that runs a command on a program, and returns its code and its output."""
     monkeypatch.setenv("STATE_DIR", str(tmp_path / ".state"))
     monkeypatch.setattr(grade, "RESULTS_FOLDER", tmp_path / ".state")
-    monkeypatch.setattr("tools.judge.stages.WORK_TIMEOUT_S", 2)
-    monkeypatch.setattr("tools.judge._course_stages.MAX_EVENTS_OFFERED", 2)
+    monkeypatch.setattr("tools.judge.stages.stages.WORK_TIMEOUT_S", 2)
+    monkeypatch.setattr("tools.judge.stages.course_checks.MAX_EVENTS_OFFERED", 2)
 
     def run(command, text, *flags):
         (file := tmp_path / "altas.py").write_text(text, encoding="utf-8")

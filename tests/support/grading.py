@@ -8,12 +8,13 @@ from pathlib import Path
 
 from tests.support import repetitions
 from tools.commands import grade
-from tools.judge import grading, guard
-from tools.judge.hand_in import list_launches
-from tools.judge.isolation import IsolatedCopy
+from tools.judge.challenges import grading
+from tools.judge.hand_in import guard
+from tools.judge.hand_in.isolation import IsolatedCopy
+from tools.judge.hand_in.launches import list_launches
+from tools.judge.hand_in.submission import build_run_command
 from tools.judge.results import ChallengeResult, StageResult
-from tools.judge.stage_grading import StageJudge
-from tools.judge.submission import build_run_command
+from tools.judge.stages.grading import StageJudge
 
 MAX_REPETITIONS = 2
 

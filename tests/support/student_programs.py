@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 
 from tests.support.paths import ROOT, is_withheld
-from tools.judge import reference
-from tools.judge.skeleton import SKELETONS
+from tools.judge.stages import reference
+from tools.judge.stages.skeleton import SKELETONS
 
 NUMBERS = range(1, 8)
 Changes = tuple[tuple[str, str], ...]

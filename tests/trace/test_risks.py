@@ -14,8 +14,8 @@ from tests.support.running import Running
 from tests.support.waiting import wait_until
 from tests.support.watched_broker import watched
 from tests.support.written_wire import WrittenWire
-from tools.judge import reference
-from tools.judge.skeleton import SKELETONS
+from tools.judge.stages import reference
+from tools.judge.stages.skeleton import SKELETONS
 from tools.lessons import parser
 from tools.trace import clients, links, process, refusals, risk_list, risks
 from tools.trace.entries import DONE, LOST, UNKNOWN, WAITING, Exchange, Queue

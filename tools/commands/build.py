@@ -13,12 +13,14 @@ from pika.exceptions import AMQPError
 from terminal import cli, config, console
 from terminal.sentences.causes import describe
 from tools.brokers.base import NoBroker
-from tools.judge import brokers, progress, submission
+from tools.judge import brokers
 from tools.judge.display import JUDGED_AS_COURSE_NOTICE, print_evidence
-from tools.judge.hints import REASONS
+from tools.judge.hand_in import submission
 from tools.judge.results import BuildResult, StageFailure, StageResult
-from tools.judge.skeleton import write_skeleton
-from tools.judge.stage_grading import StageJudge, is_judged_as_course_consumer, select_stages
+from tools.judge.stages import progress
+from tools.judge.stages.grading import StageJudge, is_judged_as_course_consumer, select_stages
+from tools.judge.stages.hints import REASONS
+from tools.judge.stages.skeleton import write_skeleton
 from tools.system.wait import wait_until
 
 ALL_PASSED = (

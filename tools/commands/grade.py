@@ -13,15 +13,17 @@ from pathlib import Path
 from terminal import cli, console
 from terminal.broker.greeting import require_quorum_queues
 from terminal.config import ROOT
-from tools.judge import address, batch, brokers, guard, jobs, rows, submission
-from tools.judge.challenges import CHALLENGES
+from tools.judge import brokers
+from tools.judge.challenges.grading import grade
+from tools.judge.challenges.rules import RULES
+from tools.judge.challenges.scenarios import CHALLENGES
 from tools.judge.display import JUDGED_AS_COURSE_NOTICE, WIDTH, print_evidence, print_message_body
-from tools.judge.grading import grade
-from tools.judge.jobs import GradingJob
+from tools.judge.gradebook import batch, jobs, rows
+from tools.judge.gradebook.jobs import GradingJob
+from tools.judge.gradebook.table import ResultsCsvWriter
+from tools.judge.hand_in import address, guard, submission
 from tools.judge.results import VERDICTS, ChallengeResult, Verdict, ungraded_result
-from tools.judge.rules import RULES
-from tools.judge.sandbox import QUEUE, DisposableBroker
-from tools.judge.table import ResultsCsvWriter
+from tools.judge.vhost.sandbox import QUEUE, DisposableBroker
 
 RESULTS_FOLDER = ROOT / ".state"  # has each challenge's latest page, and the record of the tables
 DEFAULT_CHALLENGES = (1, 2, 4, 5)  # those for a consumer that does not call the service

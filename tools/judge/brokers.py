@@ -17,8 +17,8 @@ from tools.brokers.install import find_server
 from tools.brokers.node import new_node
 from tools.brokers.node_errors import NodeError
 from tools.brokers.node_setup import MAX_COUNT_AGE_MS
-from tools.judge.challenges import CHALLENGES
-from tools.judge.sandbox import DisposableBroker
+from tools.judge.challenges.scenarios import CHALLENGES
+from tools.judge.vhost.sandbox import DisposableBroker
 
 CONFIGURATION = f"collect_statistics_interval = {MAX_COUNT_AGE_MS}\n"
 

@@ -2,8 +2,8 @@
 
 from typing import NamedTuple
 
-from tools.judge import reference
 from tools.judge.results import Violation
+from tools.judge.stages import reference
 from tools.trace import risks
 
 # The functions that hints name: in pika, and in amqplib. None is the skeleton's, which a program

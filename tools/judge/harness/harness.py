@@ -1,7 +1,7 @@
 """Run a program against a broker, and record its history.
 
-A scenario (challenges.py, stages.py) tells the harness what to publish and what to break. The
-recorder writes down what happens, and the rules read only that history.
+A scenario of a challenge or a stage tells the harness what to publish and what to break.
+The recorder writes down what happens, and the rules read only that history.
 """
 
 import os
@@ -23,18 +23,18 @@ from common.plumbing.parameters import parameters
 from ecomarket import events
 from terminal.urls import BrokerUrl
 from tools.brokers.sync_channel import Refused, SyncChannel
-from tools.judge import submission
-from tools.judge._no_proxy import no_proxy_variables
-from tools.judge.effects import EffectsReader
-from tools.judge.fake_service import FakeService
-from tools.judge.guard import Guard
-from tools.judge.hand_in import Launch
-from tools.judge.history import POINTS_PER_EVENT, BindingChanged, ScenarioEvent
-from tools.judge.isolation import IsolatedCopy
-from tools.judge.load import LoadMeter
-from tools.judge.program import ProgramUnderTest
-from tools.judge.recorder import HistoryRecorder
-from tools.judge.sandbox import QUEUE, PrivateVhost, Sandbox
+from tools.judge.hand_in import submission
+from tools.judge.hand_in.guard import Guard
+from tools.judge.hand_in.isolation import IsolatedCopy
+from tools.judge.hand_in.launches import Launch
+from tools.judge.hand_in.no_proxy import no_proxy_variables
+from tools.judge.harness.effects import EffectsReader
+from tools.judge.harness.fake_service import FakeService
+from tools.judge.harness.history import POINTS_PER_EVENT, BindingChanged, ScenarioEvent
+from tools.judge.harness.load import LoadMeter
+from tools.judge.harness.program import ProgramUnderTest
+from tools.judge.harness.recorder import HistoryRecorder
+from tools.judge.vhost.sandbox import QUEUE, PrivateVhost, Sandbox
 from tools.system.wait import wait_until
 from tools.wire.events import BrokerBack, BrokerGone
 

@@ -10,9 +10,9 @@ from dataclasses import replace
 from math import inf
 
 from common import exchange
-from tools.judge.harness import Harness
-from tools.judge.history import VHOST, BindingChanged
-from tools.judge.sandbox import QUEUE, PrivateVhost
+from tools.judge.harness.harness import Harness
+from tools.judge.harness.history import VHOST, BindingChanged
+from tools.judge.vhost.sandbox import QUEUE, PrivateVhost
 from tools.trace.entries import LogEntry
 from tools.trace.listing import fetch_topology
 from tools.trace.polling import QueueCounts

@@ -10,13 +10,14 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from common.exchange import EXCHANGE
-from tools.judge import report, submission
-from tools.judge.effects import EffectsReader
-from tools.judge.hand_in import Launch
-from tools.judge.harness import Harness
-from tools.judge.history import HistoryItem
+from tools.judge.hand_in import submission
+from tools.judge.hand_in.launches import Launch
+from tools.judge.harness import report
+from tools.judge.harness.effects import EffectsReader
+from tools.judge.harness.harness import Harness
+from tools.judge.harness.history import HistoryItem
 from tools.judge.results import Conduct, FailureEvidence, Violation
-from tools.judge.sandbox import Sandbox
+from tools.judge.vhost.sandbox import Sandbox
 
 
 @contextmanager

@@ -23,8 +23,8 @@ from terminal.broker.safe_deletion import delete_queues
 from terminal.management import ALL_PERMISSIONS, ManagementClient
 from terminal.urls import BrokerUrl
 from tools.brokers.sync_channel import SyncChannel
-from tools.judge.declarations import DeclarationTracker
-from tools.judge.prefixing_proxy import PrefixingProxy
+from tools.judge.vhost.declarations import DeclarationTracker
+from tools.judge.vhost.prefixing_proxy import PrefixingProxy
 from tools.system.wait import wait_until
 from tools.wire.events import Delivered, Published, WireEvent
 from tools.wire.proxy import AmqpProxy

@@ -17,7 +17,7 @@ from terminal import config, console
 from terminal.management import default_address
 from terminal.urls import AMQP_PORTS, masked
 from tools.classroom import store
-from tools.judge.address import URL_ADVICE, URL_VARIABLE
+from tools.judge.hand_in.address import URL_ADVICE, URL_VARIABLE
 from tools.system.files import read_or_empty
 from tools.system.ports import can_connect, is_local_address
 

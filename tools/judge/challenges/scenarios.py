@@ -6,10 +6,10 @@ from contextlib import suppress
 from dataclasses import dataclass
 
 from common import exchange
-from tools.judge.effects import PointsDatabaseReader
-from tools.judge.harness import EVENTS_TO_PUBLISH, START_TIMEOUT_S, Harness, ProgramEnded
-from tools.judge.history import ScenarioEvent
-from tools.judge.sandbox import QUEUE
+from tools.judge.harness.effects import PointsDatabaseReader
+from tools.judge.harness.harness import EVENTS_TO_PUBLISH, START_TIMEOUT_S, Harness, ProgramEnded
+from tools.judge.harness.history import ScenarioEvent
+from tools.judge.vhost.sandbox import QUEUE
 
 TIME_LIMIT_S = 55  # for one challenge, not counting the node's start and restarts
 SERVICE_FAILURE_S = 2.5  # how long the service fails for an event, from its first call

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Protocol
 
 from ecomarket.state.sqlite_uri import sqlite_uri
-from tools.judge.history import ScenarioEvent
+from tools.judge.harness.history import ScenarioEvent
 from tools.system.wait import wait_until
 
 MAX_FILE_MB = 10

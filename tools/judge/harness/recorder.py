@@ -10,9 +10,8 @@ from typing import Any, Protocol
 
 from pika.spec import Basic, Exchange, Queue, Tx
 
-from tools.judge.declarations import DeclarationTracker
-from tools.judge.effects import UUID, EffectsReader
-from tools.judge.history import (
+from tools.judge.harness.effects import UUID, EffectsReader
+from tools.judge.harness.history import (
     MAX_ENTRIES,
     Delivery,
     JournalEntry,
@@ -21,8 +20,9 @@ from tools.judge.history import (
     ScenarioEvent,
     TrafficRecording,
 )
-from tools.judge.prefixing_proxy import is_polling_request
-from tools.judge.program import ProgramUnderTest
+from tools.judge.harness.program import ProgramUnderTest
+from tools.judge.vhost.declarations import DeclarationTracker
+from tools.judge.vhost.prefixing_proxy import is_polling_request
 from tools.wire.events import (
     ChannelClosed,
     Confirmed,

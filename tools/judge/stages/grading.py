@@ -8,21 +8,21 @@ from pathlib import Path
 
 from terminal import console
 from common.exchange import EXCHANGE, declare_exchange
-from tools.judge import address, guard, stage_rules, submission
-from tools.judge._course_stages import COURSE_STAGES
-from tools.judge._driver import (
+from tools.judge.hand_in import address, guard, submission
+from tools.judge.hand_in.launches import Launch
+from tools.judge.harness.driver import (
     collect_evidence,
     end_program_and_explain_error,
     observe_conduct,
     open_harness,
 )
-from tools.judge.effects import EffectsFileReader, SizeLimitExceeded
-from tools.judge.hand_in import Launch
-from tools.judge.harness import Harness, ProgramEnded
-from tools.judge.hints import WHERE_EVENTS_GO, WRONG_EXCHANGE_MESSAGE, build_violation
+from tools.judge.harness.effects import EffectsFileReader, SizeLimitExceeded
+from tools.judge.harness.harness import Harness, ProgramEnded
 from tools.judge.results import BuildResult, Conduct, StageFailure, StageResult, Violation
-from tools.judge.sandbox import SharedVhost
-from tools.judge.stages import (
+from tools.judge.stages import rules
+from tools.judge.stages.course_checks import COURSE_STAGES
+from tools.judge.stages.hints import WHERE_EVENTS_GO, WRONG_EXCHANGE_MESSAGE, build_violation
+from tools.judge.stages.stages import (
     STAGES,
     START_TIMEOUT_S,
     STEP_TIMEOUT_S,
@@ -33,6 +33,7 @@ from tools.judge.stages import (
     StageNotCheckable,
     probe_reconnection,
 )
+from tools.judge.vhost.sandbox import SharedVhost
 
 MAX_RUNS = 2  # of a stage that a busy machine has left undecided
 FIRST_EVENT_STAGE = 3  # in which the program has to process an event
@@ -152,7 +153,7 @@ class StageJudge:
                 harness.on_poll = self.on_poll
                 probe_reconnection(scenario)
             harness.ping_broker()  # no result counts if the broker has failed meanwhile
-            warnings = [*dict.fromkeys(stage_rules.collect_warnings(harness.history))]
+            warnings = [*dict.fromkeys(rules.collect_warnings(harness.history))]
             failure = self._explain_failure(harness, number, broken) if broken else None
             return StageResult(failure, warnings + harness.list_warnings(), conduct=conduct)
 
@@ -166,7 +167,7 @@ class StageJudge:
             self.on_poll()
             if checked_at != (active_at := harness.recorder.active_at):
                 checked_at = active_at
-                if broken := stage_rules.first_violation(harness.history, number):
+                if broken := rules.first_violation(harness.history, number):
                     raise StageFailed(broken)
             if refusal := harness.proxy.refusal:
                 raise StageFailed(

@@ -5,11 +5,11 @@ import sys
 from dataclasses import replace
 from pathlib import Path
 
-from tools.judge import address, guard, hand_in, submission
-from tools.judge.grading import grade
-from tools.judge.hand_in import Launch
-from tools.judge.jobs import GradingJob
-from tools.judge.program import find_last_words
+from tools.judge.challenges.grading import grade
+from tools.judge.gradebook.jobs import GradingJob
+from tools.judge.hand_in import address, guard, launches, submission
+from tools.judge.hand_in.launches import Launch
+from tools.judge.harness.program import find_last_words
 from tools.judge.results import (
     ALL_CHECKED_PASSED,
     BuildResult,
@@ -21,8 +21,8 @@ from tools.judge.results import (
     Verdict,
     ungraded_result,
 )
-from tools.judge.sandbox import QUEUE, DisposableBroker
-from tools.judge.stage_grading import StageJudge
+from tools.judge.stages.grading import StageJudge
+from tools.judge.vhost.sandbox import QUEUE, DisposableBroker
 
 PUBLISHER_REASON = "publica y no consume, así que no se califica como consumidor"
 READER_REASON = "lee mensajes fallidos, y el juez solo califica consumidores de user_events"
@@ -60,7 +60,7 @@ def build_command(file: Path) -> list[str]:
 
 def reads_queue_of_challenges(broker: DisposableBroker | str, file: Path) -> bool:
     url = broker if isinstance(broker, str) else broker.url
-    judge = StageJudge(url, build_command(file), file, launch=hand_in.list_launches(file)[0])
+    judge = StageJudge(url, build_command(file), file, launch=launches.list_launches(file)[0])
     return QUEUE in judge.observe_start().work_queues
 
 
@@ -73,7 +73,7 @@ def _try_each_launch(
 ) -> ChallengeResult:
     """Start the program in other ways while it is stuck. The run that came farthest counts."""
     runs: list[tuple[ChallengeResult, Launch]] = []
-    for launch in hand_in.list_launches(job.file, job.hand_in, job.has_classmates):
+    for launch in launches.list_launches(job.file, job.hand_in, job.has_classmates):
         if not isinstance(broker, str) and not broker.running:  # an earlier program killed it
             broker.start()
         if job.number:
@@ -114,8 +114,8 @@ def _explain_what_was_left_out(launch: Launch, last_words: str) -> list[str]:
         )
         more = f" y {len(too_large) - MAX_NAMED} más" if too_large[MAX_NAMED:] else ""
         notes.append(
-            f"su carpeta pasa de {hand_in.MAX_FILES} archivos o de"
-            f" {hand_in.MAX_BYTES // 1_000_000} MB, y en la copia faltaba {names}{more}"
+            f"su carpeta pasa de {launches.MAX_FILES} archivos o de"
+            f" {launches.MAX_BYTES // 1_000_000} MB, y en la copia faltaba {names}{more}"
         )
     return notes
 

@@ -15,8 +15,8 @@ from typing import NamedTuple
 from ecomarket.scripts import SCRIPTS
 from terminal.config import ROOT
 from terminal.namesakes import PACKAGES
-from tools.judge import hand_in, submission
-from tools.judge._modules import find_imports
+from tools.judge.hand_in import launches, submission
+from tools.judge.hand_in.modules import find_imports
 
 CHALLENGE_IN_NAME = re.compile(r"(?<![^\W\d_])reto[ _-]*0?([1-7])(?![0-9])", re.IGNORECASE)
 WORKSHOP_TEMPLATE = "docs/coupon_consumer.py"
@@ -116,9 +116,9 @@ class _JobFinder:
     def _find_for_student(self, folder: Path) -> list[GradingJob]:
         files = [*_walk(folder)]
         # It may be a package of a loose program, or a folder of the kit that the class's folder is.
-        is_nobodys = self._imported.intersection(files) or hand_in.has_kit(folder.parent)
+        is_nobodys = self._imported.intersection(files) or launches.has_kit(folder.parent)
         jobs = [*self._find_in_files(files, folder, student=folder)]
-        if hand_in.is_virtual_environment(folder):
+        if launches.is_virtual_environment(folder):
             return jobs if any(job.skip_reason != OTHER_REASON for job in jobs) else []
         if jobs or is_nobodys:
             return jobs
@@ -148,7 +148,7 @@ class _JobFinder:
 
     def _list_modules(self, file: Path, root: Path, student: Path | None) -> set[Path]:
         """Return the file and all that it imports."""
-        never_imported = () if student else [root / name for name in hand_in.NEVER_HIDE_THE_KIT]
+        never_imported = () if student else [root / name for name in launches.NEVER_HIDE_THE_KIT]
         modules = [file]
         for module in modules:
             modules += self._read(module, root).imports.difference(modules, never_imported)
@@ -228,20 +228,20 @@ def _walk(folder: Path) -> Iterator[Path]:
             yield entry
         elif _is_kit_code(entry):
             yield from (file for file in _walk(entry) if parse_challenge_number(file.name))
-        elif not hand_in.is_virtual_environment(entry):
+        elif not launches.is_virtual_environment(entry):
             yield from _walk(entry)
 
 
 def _list_entries(folder: Path) -> list[Path]:
     """Leave out what a tool has created, such as .venv, __pycache__ and ._reto1.py."""
-    names = sorted(set(os.listdir(folder)) - hand_in.MADE_BY_TOOLS)
+    names = sorted(set(os.listdir(folder)) - launches.MADE_BY_TOOLS)
     return [folder / name for name in names if name[0] != "." and not _is_support(folder / name)]
 
 
 def _is_support(path: Path) -> bool:
     if os.path.isfile(path):
         return bool(SUPPORT_FILE.fullmatch(path.name))
-    is_environment = path.name in ENVIRONMENT_LINKS or hand_in.is_virtual_environment(path)
+    is_environment = path.name in ENVIRONMENT_LINKS or launches.is_virtual_environment(path)
     return is_environment and os.path.islink(path)
 
 
@@ -258,12 +258,12 @@ def _can_enter(folder: Path) -> bool:
 
 
 def _is_kit_code(folder: Path) -> bool:
-    return folder.name in KIT_CODE and hand_in.has_kit(folder.parent)
+    return folder.name in KIT_CODE and launches.has_kit(folder.parent)
 
 
 def _is_kits_own(file: Path, top: Path) -> bool:
     """Return whether the file came with a copy of the kit. A challenge is always the student's."""
-    for folder in hand_in.list_folders(file, top):
+    for folder in launches.list_folders(file, top):
         relative = file.relative_to(folder)
         if os.path.isfile(folder / "kit.py") and os.path.isfile(ROOT / relative):
             if relative.as_posix() in (*SCRIPTS, WORKSHOP_TEMPLATE):

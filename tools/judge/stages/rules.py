@@ -9,11 +9,11 @@ from collections.abc import Callable, Iterator
 from itertools import pairwise
 
 from ecomarket import CONSUMERS
-from tools.judge.declarations import SERVER_NAMED_PREFIX
-from tools.judge.effects import NO_EVENT
-from tools.judge.hints import build_violation, format_risk_warning, format_warning
-from tools.judge.history import Delivery, RepublishedMessage, RunHistory
+from tools.judge.harness.effects import NO_EVENT
+from tools.judge.harness.history import Delivery, RepublishedMessage, RunHistory
 from tools.judge.results import Violation
+from tools.judge.stages.hints import build_violation, format_risk_warning, format_warning
+from tools.judge.vhost.declarations import SERVER_NAMED_PREFIX
 from tools.trace import risks
 
 MIN_DELAY_S = 0.5  # a retry that comes sooner counts as immediate

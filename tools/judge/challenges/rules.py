@@ -5,11 +5,11 @@ from collections import Counter
 from collections.abc import Collection, Iterator
 
 from common import exchange
-from tools.judge.challenges import Challenge
-from tools.judge.harness import EVENTS_TO_PUBLISH
-from tools.judge.history import POINTS_PER_EVENT, RunHistory
+from tools.judge.challenges.scenarios import Challenge
+from tools.judge.harness.harness import EVENTS_TO_PUBLISH
+from tools.judge.harness.history import POINTS_PER_EVENT, RunHistory
 from tools.judge.results import Violation
-from tools.judge.sandbox import QUEUE
+from tools.judge.vhost.sandbox import QUEUE
 
 MAX_CALLS_PER_S = 3  # to the service, for one event
 MAX_DELIVERIES_PER_S = 10  # of one event

@@ -10,26 +10,26 @@ from pika.exceptions import AMQPChannelError, AMQPError
 from common.exchange import topology
 from terminal.sentences.causes import describe
 from tools.brokers.node_errors import NodeError
-from tools.judge import address, guard
-from tools.judge._driver import (
-    collect_evidence,
-    end_program_and_explain_error,
-    observe_conduct,
-    open_harness,
-)
-from tools.judge.challenges import (
+from tools.judge.challenges.rules import HINTS, RULES, check_rules, is_run_inconclusive
+from tools.judge.challenges.scenarios import (
     CHALLENGES,
     TIME_LIMIT_S,
     ProgramInactive,
     record_consumer_final_state,
     record_publisher_final_state,
 )
-from tools.judge.effects import PointsDatabaseReader, SizeLimitExceeded
-from tools.judge.hand_in import Launch
-from tools.judge.harness import EVENTS_TO_PUBLISH, Harness, ProgramEnded
+from tools.judge.hand_in import address, guard
+from tools.judge.hand_in.launches import Launch
+from tools.judge.harness.driver import (
+    collect_evidence,
+    end_program_and_explain_error,
+    observe_conduct,
+    open_harness,
+)
+from tools.judge.harness.effects import PointsDatabaseReader, SizeLimitExceeded
+from tools.judge.harness.harness import EVENTS_TO_PUBLISH, Harness, ProgramEnded
 from tools.judge.results import ChallengeResult, UndecidedCause, Verdict, Violation, ungraded_result
-from tools.judge.rules import HINTS, RULES, check_rules, is_run_inconclusive
-from tools.judge.sandbox import QUEUE, DisposableBroker, PrivateVhost, SharedVhost
+from tools.judge.vhost.sandbox import QUEUE, DisposableBroker, PrivateVhost, SharedVhost
 
 SLOW_MACHINE_FACTOR = 3  # above this slowdown, a publisher that has begun is not called inactive
 SLOW_EVENT_S = 0.25  # above this time for each event, a timeout is blamed on the program

@@ -7,9 +7,9 @@ from dataclasses import dataclass, field, replace
 from typing import NamedTuple
 
 from common.exchange import EXCHANGE
-from tools.judge.declarations import DeclarationTracker
-from tools.judge.program import ProgramUnderTest
+from tools.judge.harness.program import ProgramUnderTest
 from tools.judge.results import HistoryItem, Violation
+from tools.judge.vhost.declarations import DeclarationTracker
 from tools.wire.events import ConnectionClosed, Delivered, Message, Opened, Published, WireEvent
 
 POINTS_PER_EVENT = 100  # what one event adds to its user's account
@@ -106,7 +106,7 @@ class RunHistory:
     # Whether the program has declared each exchange that its requests name, or only needs it
     exchanges: dict[str, bool] = field(default_factory=dict)
     claims: dict[str, str] = field(default_factory=dict)  # of a publisher: event id -> outcome
-    is_of_course: bool = False  # see _course_stages.py
+    is_of_course: bool = False  # see ../stages/course_checks.py
     processes: int = 0
     exit_code: int | None = None  # of a program that exited by itself
     stall_s: float = 0  # the longest delay in the judge's own publishing

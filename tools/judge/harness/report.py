@@ -6,9 +6,9 @@ from pathlib import Path
 
 from terminal import console
 from tools.board.export import render_standalone_page
-from tools.judge.harness import Harness
+from tools.judge.harness.harness import Harness
+from tools.judge.harness.tracking import build_trace_entries
 from tools.judge.results import Violation
-from tools.judge.tracking import build_trace_entries
 from tools.system import own_files
 from tools.trace.entries import EFFECT, FAILED, HELD, LEAVING, LOST, LogEntry, Snapshot, Step
 from tools.trace.messages import summarize_event

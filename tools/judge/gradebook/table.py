@@ -11,8 +11,8 @@ from pathlib import Path
 
 from terminal import cli, console
 from terminal.config import ConfigError
+from tools.judge.challenges.rules import RULES
 from tools.judge.results import ALL_CHECKED_PASSED, VERDICTS, ChallengeResult
-from tools.judge.rules import RULES
 from tools.system import own_files
 
 COLUMNS = "archivo", "reto", "veredicto", "regla", "frase", "etapa", "warnings"

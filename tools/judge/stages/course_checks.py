@@ -7,11 +7,10 @@ on what it does with messages, and what only its work could show is reported as 
 import uuid
 
 from ecomarket import events
-from tools.judge import stage_rules as rules
-from tools.judge import stages
-from tools.judge.hints import build_violation
-from tools.judge.history import JUDGE_CONNECTION, ScenarioEvent
-from tools.judge.stages import (
+from tools.judge.harness.history import JUDGE_CONNECTION, ScenarioEvent
+from tools.judge.stages import rules, stages
+from tools.judge.stages.hints import build_violation
+from tools.judge.stages.stages import (
     MAX_DELAY_S,
     MAX_UNSEEN_DELAY_S,
     WORK_TIMEOUT_S,

@@ -7,9 +7,9 @@ from typing import Literal
 
 from terminal import console
 from terminal.urls import masked
-from tools.judge.challenges import CHALLENGES
-from tools.judge.jobs import CLOSED_FOLDER_REASON, GradingJob
-from tools.judge.program import find_last_words
+from tools.judge.challenges.scenarios import CHALLENGES
+from tools.judge.gradebook.jobs import CLOSED_FOLDER_REASON, GradingJob
+from tools.judge.harness.program import find_last_words
 from tools.judge.results import ChallengeResult, ungraded_result
 
 

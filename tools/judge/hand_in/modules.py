@@ -14,7 +14,7 @@ from typing import NamedTuple
 
 from terminal.namesakes import LIBRARIES, PACKAGES
 from terminal.text_files import read_text
-from tools.judge.hand_in import has_kit, list_folders
+from tools.judge.hand_in.launches import has_kit, list_folders
 
 MAX_MODULES = 50
 NODEJS_SUFFIXES = ".js", ".mjs", ".cjs"

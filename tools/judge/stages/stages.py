@@ -1,7 +1,7 @@
 """The eight stages of `kit.py build`: what the judge publishes and breaks, and what it waits for.
 
 An event controls its own processing: the work takes `tarda` seconds, and its first `falla`
-attempts fail. Meanwhile the rules of stage_rules.py are checked.
+attempts fail. Meanwhile the rules of rules.py are checked.
 """
 
 import json
@@ -15,12 +15,12 @@ from pika.exceptions import AMQPChannelError
 
 from common.exchange import EXCHANGE
 from tools.brokers.sync_channel import Refused
-from tools.judge import stage_rules as rules
-from tools.judge.harness import Harness, ProgramEnded
-from tools.judge.hints import build_violation
-from tools.judge.history import POINTS_PER_EVENT, ScenarioEvent
-from tools.judge.prefixing_proxy import PrefixingProxy
+from tools.judge.harness.harness import Harness, ProgramEnded
+from tools.judge.harness.history import POINTS_PER_EVENT, ScenarioEvent
 from tools.judge.results import Violation
+from tools.judge.stages import rules
+from tools.judge.stages.hints import build_violation
+from tools.judge.vhost.prefixing_proxy import PrefixingProxy
 
 # How long a program may be idle before the stage fails. A busy machine adds to each.
 START_TIMEOUT_S = 20

@@ -14,8 +14,8 @@ from contextlib import suppress
 from pathlib import Path
 
 from terminal.text_files import UnreadableText, read_text
-from tools.judge._modules import NODEJS_SUFFIXES, parse_with_local_imports
-from tools.judge.hand_in import MAX_BYTES
+from tools.judge.hand_in.launches import MAX_BYTES
+from tools.judge.hand_in.modules import NODEJS_SUFFIXES, parse_with_local_imports
 from tools.system.shell import BATCH_SUFFIXES
 
 PYTHON_SUFFIXES = ".py", ".pyw", ".py.txt"  # Windows hides the .txt that an editor appends

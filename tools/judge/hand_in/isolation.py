@@ -15,10 +15,10 @@ from pathlib import Path
 from terminal import config
 from ecomarket.scripts import SCRIPTS
 from terminal.namesakes import PACKAGES
-from tools.judge import _connection_guard, _import_fallback, submission
-from tools.judge._no_proxy import LOCAL_HOSTS, VARIABLES
-from tools.judge.guard import Guard
-from tools.judge.hand_in import Launch
+from tools.judge.hand_in import _connection_guard, _import_fallback, submission
+from tools.judge.hand_in.guard import Guard
+from tools.judge.hand_in.launches import Launch
+from tools.judge.hand_in.no_proxy import LOCAL_HOSTS, VARIABLES
 
 # What Python, Node and Java need in order to start. The last two lines are for Windows.
 INHERITED = (

@@ -4,7 +4,7 @@ import ast
 import re
 from pathlib import Path
 
-from tools.judge._modules import parse_module, parse_with_local_imports
+from tools.judge.hand_in.modules import parse_module, parse_with_local_imports
 
 URL_VARIABLE = "RABBITMQ_URL"
 URL_ADVICE = (

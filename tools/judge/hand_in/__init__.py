@@ -1,0 +1,1 @@
+"""A student's files: what they are, how they are started, and what they may reach."""

@@ -1,0 +1,1 @@
+"""The stages of `kit.py build`. Start at grading.py."""
