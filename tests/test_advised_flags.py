@@ -46,7 +46,7 @@ MEANT_FOR = {
     ("tools/classroom/sheet.py", "--vhost"): "loyalty_consumer_simple.py",
     ("tools/commands/grade.py", "--program"): "kit.py build",
     ("tools/environment.py", "--yes"): "kit.py demo",
-    ("tools/judge/hand_in/submission.py", "--program"): "kit.py build",
+    ("tools/judge/hand_in/run_command.py", "--program"): "kit.py build",
 }
 
 

@@ -14,7 +14,7 @@ from tests.support.pages import read
 from tests.support.paths import ROOT
 from tools.commands import build, grade
 from tools.judge.gradebook import jobs
-from tools.judge.hand_in import address, submission
+from tools.judge.hand_in import address, source_code
 from tools.judge.stages.hints import REASONS
 from tools.system.ports import free_port
 
@@ -103,13 +103,13 @@ def test_a_folder_is_graded_by_stages_unless_a_challenge_is_chosen(consumer):
 
 def test_a_program_for_the_judge_keeps_its_stages_wherever_it_writes_its_effects(consumer):
     assert not any(
-        map(submission.is_course_consumer, [*ROOT.glob("*.py"), *ROOT.glob("retos/*.py")])
+        map(source_code.is_course_consumer, [*ROOT.glob("*.py"), *ROOT.glob("retos/*.py")])
     )
     (consumer.parent / "lib").mkdir()
     (consumer.parent / "lib" / "effects.py").write_text('NAME = "EFFECTS_FILE"')
-    assert submission.is_course_consumer(consumer)
+    assert source_code.is_course_consumer(consumer)
     consumer.with_name("settings.py").write_text("from lib import effects")
-    assert not submission.is_course_consumer(consumer)
+    assert not source_code.is_course_consumer(consumer)
 
 
 def test_a_default_address_in_a_module_does_not_stop_a_program_that_reads_the_variable(consumer):

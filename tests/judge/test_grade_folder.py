@@ -17,7 +17,7 @@ from tools.brokers import discovery
 from tools.commands import grade
 from tools.judge import brokers
 from tools.judge.gradebook import jobs, table
-from tools.judge.hand_in import submission
+from tools.judge.hand_in import source_code
 
 pytestmark = pytest.mark.any_broker
 
@@ -166,9 +166,9 @@ def test_listing_a_folder_reads_each_program_a_fixed_number_of_times(tmp_path, m
         (tmp_path / f"reto1_a{number}.py").write_text(f"open('datos_a{number}.txt')")
         for name in f"datos_a{number}.txt", f"informe_a{number}.pdf":
             (tmp_path / name).touch()
-    read, text_of = Counter(), submission.read_source
+    read, text_of = Counter(), source_code.read_source
     monkeypatch.setattr(
-        submission, "read_source", lambda file, *more: read.update([file]) or text_of(file, *more)
+        source_code, "read_source", lambda file, *more: read.update([file]) or text_of(file, *more)
     )
     found = jobs.find_jobs(tmp_path, None)
     assert Counter(job.file.suffix for job in found) == {".py": 40, ".pdf": 40, ".txt": 40}

@@ -13,7 +13,7 @@ from dotenv import dotenv_values
 from tests.support.paths import ROOT
 from tests.support.student_programs import starter
 from tools.judge.gradebook import jobs, rows
-from tools.judge.hand_in import submission
+from tools.judge.hand_in import working_copy
 from tools.judge.hand_in.launches import list_launches
 
 needs_links = pytest.mark.not_on_windows("a symbolic link needs a privilege there")
@@ -114,7 +114,7 @@ def test_the_copy_of_a_read_only_env_file_gets_the_judges_address(tmp_path):
     original.write_text("RABBITMQ_URL=de-nora")
     original.chmod(0o444)
     variables = {"RABBITMQ_URL": "del-juez"}
-    _, copy = submission.prepare_working_copy("", tmp_path / "nora/reto1.py", tmp_path, variables)
+    _, copy = working_copy.prepare_working_copy("", tmp_path / "nora/reto1.py", tmp_path, variables)
     assert (copy / ".env").stat().st_mode & stat.S_IWUSR  # Root could write to it in any case.
     assert dotenv_values(copy / ".env") == variables
     assert original.read_text() == "RABBITMQ_URL=de-nora"
@@ -126,5 +126,5 @@ def test_the_copy_of_an_env_file_that_mixes_encodings_gets_the_judges_address(tm
     saved = b"RABBITMQ_URL=de-nora\r\nCOLA=mia\r\n" + "A=1\r\n".encode("utf-16-le")
     (tmp_path / "nora" / ".env").write_bytes(saved)
     variables = {"RABBITMQ_URL": "del-juez"}
-    _, copy = submission.prepare_working_copy("", tmp_path / "nora/reto1.py", tmp_path, variables)
+    _, copy = working_copy.prepare_working_copy("", tmp_path / "nora/reto1.py", tmp_path, variables)
     assert dotenv_values(copy / ".env").items() >= (variables | {"COLA": "mia"}).items()

@@ -9,7 +9,7 @@ from tests.support.pages import read
 from tests.support.running import Running
 from tests.support.student_programs import skeleton_with
 from tests.support.waiting import wait_until
-from tools.judge.hand_in import submission
+from tools.judge.hand_in import source_code
 from tools.judge.stages.hints import REASONS
 from tools.system.ports import free_port
 
@@ -63,9 +63,9 @@ def test_without_a_broker_the_skeleton_says_so_and_keeps_trying(kit, file):
 @pytest.mark.parametrize("suffix", [".py", ".js"])
 def test_only_a_program_with_the_skeletons_functions_hears_of_them(tmp_path, suffix):
     (file := tmp_path / f"mío{suffix}").write_text(skeleton_with("", suffix), encoding="utf-8")
-    assert submission.defines_skeleton_functions(file)
+    assert source_code.defines_skeleton_functions(file)
     file.write_text("thread.start()\nwork(event)")
-    assert not submission.defines_skeleton_functions(file)
+    assert not source_code.defines_skeleton_functions(file)
     for why, reason in REASONS.items():
         for stage in range(1, 9):
             for of_course in False, True:

@@ -28,7 +28,7 @@ from tools.judge.harness.effects import EffectsFileReader
 from tools.judge.harness.history import Delivery, ScenarioEvent
 from tools.judge.harness.load import MAX_PAUSE_S
 from tools.judge.harness.recorder import HistoryRecorder
-from tools.judge.stages import reference, stages
+from tools.judge.stages import reference
 from tools.judge.stages.grading import StageJudge
 from tools.judge.stages.hints import REASONS, format_risk_warning, format_warning
 from tools.judge.stages.rules import first_violation
@@ -333,7 +333,8 @@ def test_a_retry_queue_that_is_not_durable_is_a_warning_where_the_broker_allows_
 
 @pytest.mark.any_broker
 def test_retries_that_outlast_the_judge_are_named(kit, tmp_path, monkeypatch):
-    monkeypatch.setattr(stages, "TIME_LIMIT_S", 8)
+    for module in "scenario", "checks":
+        monkeypatch.setattr(f"tools.judge.stages.{module}.TIME_LIMIT_S", 8)
     text = changed(BLOCKING, (("= 1, 1", "= 1, 19"),))
     assert outcome(judge_of(kit.url, tmp_path / "mío.py", text), [8])[0] == "8 slow retries"
 

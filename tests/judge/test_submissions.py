@@ -18,7 +18,7 @@ from tools.judge import brokers
 from tools.judge.challenges.grading import grade
 from tools.judge.gradebook import batch, jobs
 from tools.judge.gradebook.rows import summarize_result
-from tools.judge.hand_in import submission
+from tools.judge.hand_in import known_problems
 from tools.judge.hand_in.no_proxy import no_proxy_variables
 from tools.system.ports import free_port
 
@@ -205,7 +205,7 @@ def test_what_keeps_a_program_from_working_is_one_sentence(shared_node, tmp_path
 @pytest.mark.parametrize("line", ["!pip install pika", "%pip install pika"])
 def test_the_command_of_a_notebook_is_named_by_its_line(tmp_path, line):
     (tmp_path / "reto1.py").write_text(f"import os\n{line}\n")
-    assert submission.explain_why_cannot_run(tmp_path / "reto1.py").startswith(
+    assert known_problems.explain_why_cannot_run(tmp_path / "reto1.py").startswith(
         "la línea 2 lleva comandos de un"
     )
 

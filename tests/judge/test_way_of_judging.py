@@ -37,7 +37,8 @@ def run(tmp_path, monkeypatch, capsys):
     """Return a function that runs a command on a program, and returns its code and its output."""
     monkeypatch.setenv("STATE_DIR", str(tmp_path / ".state"))
     monkeypatch.setattr(grade, "RESULTS_FOLDER", tmp_path / ".state")
-    monkeypatch.setattr("tools.judge.stages.stages.WORK_TIMEOUT_S", 2)
+    for module in "scenario", "checks":
+        monkeypatch.setattr(f"tools.judge.stages.{module}.WORK_TIMEOUT_S", 2)
     monkeypatch.setattr("tools.judge.stages.course_checks.MAX_EVENTS_OFFERED", 2)
 
     def run(command, text, *flags):

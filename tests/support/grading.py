@@ -12,7 +12,7 @@ from tools.judge.challenges import grading
 from tools.judge.hand_in import guard
 from tools.judge.hand_in.isolation import IsolatedCopy
 from tools.judge.hand_in.launches import list_launches
-from tools.judge.hand_in.submission import build_run_command
+from tools.judge.hand_in.run_command import build_run_command
 from tools.judge.results import ChallengeResult, StageResult
 from tools.judge.stages.grading import StageJudge
 

@@ -15,7 +15,7 @@ from tests.support.waiting import wait_until
 from tools.brokers import discovery, node, portable
 from tools.brokers.class_listener import MAX_CLASS_MESSAGE_BYTES
 from tools.brokers.node_errors import NodeError
-from tools.judge.hand_in.submission import split_command
+from tools.judge.hand_in.run_command import split_command
 from tools.judge.harness.program import ProgramUnderTest
 from tools.system import processes
 from tools.system.child import ScriptProcess

@@ -15,7 +15,8 @@ from terminal.sentences.causes import describe
 from tools.brokers.base import NoBroker
 from tools.judge import brokers
 from tools.judge.display import JUDGED_AS_COURSE_NOTICE, print_evidence
-from tools.judge.hand_in import submission
+from tools.judge.hand_in import run_command, source_code
+from tools.judge.hand_in.modules import NODEJS_SUFFIXES
 from tools.judge.results import BuildResult, StageFailure, StageResult
 from tools.judge.stages import progress
 from tools.judge.stages.grading import StageJudge, is_judged_as_course_consumer, select_stages
@@ -74,18 +75,14 @@ class StudentProgram:
 
     @property
     def is_nodejs(self) -> bool:
-        return (
-            self.file.suffix in submission.NODEJS_SUFFIXES
-            if self.file
-            else "node" in str(self.program)
-        )
+        return self.file.suffix in NODEJS_SUFFIXES if self.file else "node" in str(self.program)
 
     def format_stage_title(self, stage: int) -> str:
         stages = select_stages(self.is_course_consumer)
         return f"{stage}. {stages[stage - 1].title}"
 
     def hints_for_failure(self, failure: StageFailure) -> list[str]:
-        in_skeleton = bool(self.file and submission.defines_skeleton_functions(self.file))
+        in_skeleton = bool(self.file and source_code.defines_skeleton_functions(self.file))
         return REASONS[failure.why].format_hints(
             failure.stage, self.is_nodejs, in_skeleton, self.is_course_consumer
         )
@@ -94,13 +91,13 @@ class StudentProgram:
         """Return whether a correct course consumer would fail like this without --course."""
         if self.is_course_consumer:
             return False
-        if self.file and submission.is_for_build_command(self.file):
+        if self.file and source_code.is_for_build_command(self.file):
             return (failure.stage, failure.why) == (3, "no effect")
         return failure.stage == 3 or failure.why == "not its own"
 
     def fingerprint(self) -> str:
         """Return a text that changes with the program, or "" if its files are unknown."""
-        return f"{submission.fingerprint(self.file)} {self.program}" if self.file else ""
+        return f"{source_code.fingerprint(self.file)} {self.program}" if self.file else ""
 
 
 def run(arguments: Namespace) -> int:
@@ -158,9 +155,9 @@ def _write_skeleton_if_empty(file: Path) -> None:
 def _resolve_program_command(file: Path | None, program: str | None) -> list[str] | str:
     try:
         if program:
-            return submission.split_command(program, "--program")
+            return run_command.split_command(program, "--program")
         if file:
-            return submission.build_run_command(file)
+            return run_command.build_run_command(file)
     except ValueError as error:
         cli.wrong_usage(str(error))
     cli.wrong_usage("di qué archivo, como mi_consumidor.py")

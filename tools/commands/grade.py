@@ -21,7 +21,13 @@ from tools.judge.display import JUDGED_AS_COURSE_NOTICE, WIDTH, print_evidence, 
 from tools.judge.gradebook import batch, jobs, rows
 from tools.judge.gradebook.jobs import GradingJob
 from tools.judge.gradebook.table import ResultsCsvWriter
-from tools.judge.hand_in import address, guard, submission
+from tools.judge.hand_in import (
+    address,
+    guard,
+    known_problems,
+    run_command,
+    source_code,
+)
 from tools.judge.results import VERDICTS, ChallengeResult, Verdict, ungraded_result
 from tools.judge.vhost.sandbox import QUEUE, DisposableBroker
 
@@ -83,7 +89,7 @@ def _resolve_program_command(file: Path | None, command: str | None) -> list[str
     try:
         if file:
             return batch.build_command(file)
-        return submission.split_command(command or "", "--command")
+        return run_command.split_command(command or "", "--command")
     except ValueError as error:
         cli.wrong_usage(str(error))
 
@@ -99,16 +105,16 @@ def _grade_program(
     """Grade one program in each of the challenges, all on one broker."""
     named = jobs.parse_challenge_number(file.name) if file else None
     is_guessed = bool(file) and course is None and not (challenges or named)
-    is_of_course = file and (course or (is_guessed and submission.is_course_consumer(file)))
+    is_of_course = file and (course or (is_guessed and source_code.is_course_consumer(file)))
     numbers = challenges or ([named] if named else DEFAULT_CHALLENGES)
-    if file and not is_of_course and submission.is_for_build_command(file):
+    if file and not is_of_course and source_code.is_for_build_command(file):
         problem = f"este consumidor va por etapas: python kit.py build {file}"
     else:
         problem = _explain_why_not_run(file, command, yes)
     results = []
     # The stages need the same broker as challenge 1, which does not kill it.
     with brokers.open_broker(yes, () if problem else [1] if is_of_course else numbers) as broker:
-        if file and is_guessed and not problem and submission.is_workshop_consumer(file):
+        if file and is_guessed and not problem and source_code.is_workshop_consumer(file):
             is_of_course = not batch.reads_queue_of_challenges(broker, file)
         if file and is_of_course:
             return _grade_by_stages(broker, file, problem, seed)
@@ -149,7 +155,7 @@ def _grade_program(
 def _explain_why_not_run(file: Path | None, command: list[str] | str, yes: bool) -> str:
     """Return why one program is not run, or "". Ask before one that the judge cannot guard."""
     last_word = Path(command[-1]) if isinstance(command, list) else None
-    problem = submission.explain_why_cannot_run(last_word) if last_word else ""
+    problem = known_problems.explain_why_cannot_run(last_word) if last_word else ""
     if problem or guard.is_guarded(command, file):
         return problem
     if last_word and (problem := address.explain_hard_coded_address(last_word)):
@@ -167,7 +173,7 @@ def _explain_why_not_run(file: Path | None, command: list[str] | str, yes: bool)
 
 def _grade_by_stages(broker: DisposableBroker | str, file: Path, problem: str, seed: int) -> int:
     """Grade a course consumer by the stages of `build`, since no challenge suits it."""
-    consumes = bool(submission.CONSUMES.search(submission.read_source(file)))
+    consumes = bool(source_code.CONSUMES.search(source_code.read_source(file)))
     job = GradingJob(file, 0, problem, course=True, calls_consume=consumes)
     console.print_line(f"{JUDGED_AS_COURSE_NOTICE} Con --no-course, lo califica con los retos.")
     result = batch.run_job(broker, job, seed)

@@ -7,7 +7,13 @@ from pathlib import Path
 
 from tools.judge.challenges.grading import grade
 from tools.judge.gradebook.jobs import GradingJob
-from tools.judge.hand_in import address, guard, launches, submission
+from tools.judge.hand_in import (
+    address,
+    guard,
+    launches,
+    run_command,
+    source_code,
+)
 from tools.judge.hand_in.launches import Launch
 from tools.judge.harness.program import find_last_words
 from tools.judge.results import (
@@ -53,8 +59,8 @@ def run_job(
 
 def build_command(file: Path) -> list[str]:
     """Return the command for a file, which is Python unless its name says otherwise."""
-    if file.name.lower().endswith(submission.SOURCE_SUFFIXES):
-        return submission.build_run_command(file)
+    if file.name.lower().endswith(source_code.SOURCE_SUFFIXES):
+        return run_command.build_run_command(file)
     return [sys.executable, str(file.resolve())]
 
 
@@ -153,7 +159,7 @@ def _has_tried(job: GradingJob, failure: StageFailure, conduct: Conduct, is_guar
         return True
     if conduct.is_other_program:
         return False
-    if not submission.is_for_build_command(job.file):
+    if not source_code.is_for_build_command(job.file):
         return job.calls_consume and conduct.failed_to_declare and failure.why != "cannot run"
     if job.is_imported:
         return conduct.connected and conduct.exit_code != 0

@@ -15,7 +15,7 @@ from typing import NamedTuple
 from ecomarket.scripts import SCRIPTS
 from terminal.config import ROOT
 from terminal.namesakes import PACKAGES
-from tools.judge.hand_in import launches, submission
+from tools.judge.hand_in import known_problems, launches, source_code
 from tools.judge.hand_in.modules import find_imports
 
 CHALLENGE_IN_NAME = re.compile(r"(?<![^\W\d_])reto[ _-]*0?([1-7])(?![0-9])", re.IGNORECASE)
@@ -163,8 +163,8 @@ class _JobFinder:
         number = parse_challenge_number(str(file.relative_to(self._top))) or 0
         if not os.path.isfile(file):
             return [_skip(job._replace(number=number), CLOSED_FOLDER_REASON)]
-        job = job._replace(skip_reason=submission.explain_why_cannot_run(file))
-        if not file.name.lower().endswith(submission.SOURCE_SUFFIXES):
+        job = job._replace(skip_reason=known_problems.explain_why_cannot_run(file))
+        if not file.name.lower().endswith(source_code.SOURCE_SUFFIXES):
             return [_skip(job._replace(number=number), _explain_other_file(job))]
         if sources[0].names_effects:
             return [job]
@@ -178,14 +178,14 @@ class _JobFinder:
         return [self._choose_course_judging(job, sources)]
 
     def _choose_course_judging(self, job: GradingJob, sources: list[_Source]) -> GradingJob:
-        is_python = job.file.name.lower().endswith(submission.PYTHON_SUFFIXES)
+        is_python = job.file.name.lower().endswith(source_code.PYTHON_SUFFIXES)
         if not (any(source.consumes for source in sources) or (self._course and is_python)):
             reason = OTHER_REASON if job.hand_in else NO_CHALLENGE_REASON
             return _skip(job, job.skip_reason or reason)
         course = self._course
         if course is None:
             is_for_judge = any(source.is_for_judge for source in sources)
-            course = not is_for_judge or submission.is_workshop_consumer(job.file)
+            course = not is_for_judge or source_code.is_workshop_consumer(job.file)
         return job._replace(course=True) if course else _skip(job, NO_CHALLENGE_REASON)
 
 
@@ -194,12 +194,12 @@ def _skip(job: GradingJob, reason: str) -> GradingJob:
 
 
 def _read_source(file: Path, root: Path) -> _Source:
-    text = submission.read_source(file, OTHER_LANGUAGES)
+    text = source_code.read_source(file, OTHER_LANGUAGES)
     return _Source(
         find_imports(file, text, root),
-        bool(submission.CONSUMES.search(text)),
+        bool(source_code.CONSUMES.search(text)),
         "EFFECTS_FILE" in text,
-        bool(submission.WRITTEN_FOR_JUDGE.search(text)),
+        bool(source_code.WRITTEN_FOR_JUDGE.search(text)),
     )
 
 
@@ -208,14 +208,14 @@ def _explain_other_file(job: GradingJob) -> str:
     if job.hand_in:  # There, a document is the report, and an archive may be the program.
         if job.calls_consume or job.is_named_challenge:
             return OTHER_LANGUAGE_REASON
-        is_document = job.skip_reason == submission.DOCUMENT_MESSAGE
+        is_document = job.skip_reason == known_problems.DOCUMENT_MESSAGE
         return OTHER_REASON if is_document else job.skip_reason or OTHER_REASON
     is_program = _is_code(job.file) or parse_challenge_number(job.file.name)
     return job.skip_reason or (OTHER_LANGUAGE_REASON if is_program else OTHER_REASON)
 
 
 def _is_code(file: Path) -> bool:
-    return file.name.lower().endswith((*submission.SOURCE_SUFFIXES, *OTHER_LANGUAGES))
+    return file.name.lower().endswith((*source_code.SOURCE_SUFFIXES, *OTHER_LANGUAGES))
 
 
 # ---------------------------------------------------------------- the folders
@@ -274,7 +274,7 @@ def _is_kits_own(file: Path, top: Path) -> bool:
 
 def _hash_source(file: Path) -> str:
     """Return a digest that ignores whitespace, and so the line ends of Windows."""
-    words = submission.read_source(file).split()
+    words = source_code.read_source(file).split()
     return hashlib.sha256(" ".join(words).encode(errors="replace")).hexdigest()[:16]
 
 

@@ -15,7 +15,12 @@ from pathlib import Path
 from terminal import config
 from ecomarket.scripts import SCRIPTS
 from terminal.namesakes import PACKAGES
-from tools.judge.hand_in import _connection_guard, _import_fallback, submission
+from tools.judge.hand_in import (
+    _connection_guard,
+    _import_fallback,
+    run_command,
+    working_copy,
+)
 from tools.judge.hand_in.guard import Guard
 from tools.judge.hand_in.launches import Launch
 from tools.judge.hand_in.no_proxy import LOCAL_HOSTS, VARIABLES
@@ -69,7 +74,7 @@ class IsolatedCopy:
         )
         program = self._copy_hand_in(variables)
         if not guard:
-            self.command = submission.build_java_command(program, self.folder)
+            self.command = run_command.build_java_command(program, self.folder)
             if "HOME" in os.environ:  # A version manager finds Java there. Java itself ignores it.
                 self.environment["HOME"] = os.environ["HOME"]
             return
@@ -97,7 +102,7 @@ class IsolatedCopy:
         program = self._copy_of(file)
         if file in unwanted:
             program = program.with_name(f"_entrega_{file.name}")
-        submission.copy_file(file, program)
+        working_copy.copy_file(file, program)
         for path in self._launch.paths:
             if path != file and not (unwanted and unwanted.intersection((path, *path.parents))):
                 copy = self._copy_of(path)
@@ -105,9 +110,9 @@ class IsolatedCopy:
                     if path.is_dir():
                         copy.mkdir(parents=True)
                     else:
-                        submission.copy_file(path, copy)
+                        working_copy.copy_file(path, copy)
                 if path.name == ".env":
-                    submission.write_variables_to_dotenv(copy.parent, variables)
+                    working_copy.write_variables_to_dotenv(copy.parent, variables)
         (self._work / ".env").touch()  # load_dotenv() searches upwards, and stops here.
         return program
 
@@ -160,7 +165,7 @@ class IsolatedCopy:
         """Link each node_modules above the program, and the nearest one above the hand-in."""
         root = self._launch.root
         places = {folder: self._copy_of(folder) for folder in self._launch.folders}
-        if outer := submission.find_node_modules(root / self._launch.file.name):
+        if outer := working_copy.find_node_modules(root / self._launch.file.name):
             places.setdefault(outer.parent, self._work)
         for folder, place in places.items():
             if (modules := folder / "node_modules").is_dir():

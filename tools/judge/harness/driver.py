@@ -10,7 +10,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from common.exchange import EXCHANGE
-from tools.judge.hand_in import submission
+from tools.judge.hand_in import known_problems
 from tools.judge.hand_in.launches import Launch
 from tools.judge.harness import report
 from tools.judge.harness.effects import EffectsReader
@@ -65,7 +65,7 @@ def end_program_and_explain_error(harness: Harness) -> str:
     """End the program and read its last lines. Explain a known error in them, or return ""."""
     harness.program.kill_and_wait()
     harness.program.drain_output()
-    return submission.explain_error(harness.program.output_tail)
+    return known_problems.explain_error(harness.program.output_tail)
 
 
 def collect_evidence(

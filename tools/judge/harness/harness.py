@@ -23,7 +23,7 @@ from common.plumbing.parameters import parameters
 from ecomarket import events
 from terminal.urls import BrokerUrl
 from tools.brokers.sync_channel import Refused, SyncChannel
-from tools.judge.hand_in import submission
+from tools.judge.hand_in import working_copy
 from tools.judge.hand_in.guard import Guard
 from tools.judge.hand_in.isolation import IsolatedCopy
 from tools.judge.hand_in.launches import Launch
@@ -116,7 +116,9 @@ class Harness:
                 own_options = os.environ.get("NODE_OPTIONS", "")
                 environment["NODE_OPTIONS"] = f"{self._guard.write_for_node()} {own_options}"
             if file:
-                command, folder = submission.prepare_working_copy(command, file, work, environment)
+                command, folder = working_copy.prepare_working_copy(
+                    command, file, work, environment
+                )
         self.program = ProgramUnderTest(
             command,
             folder,

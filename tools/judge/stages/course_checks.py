@@ -8,14 +8,14 @@ import uuid
 
 from ecomarket import events
 from tools.judge.harness.history import JUDGE_CONNECTION, ScenarioEvent
-from tools.judge.stages import rules, stages
+from tools.judge.stages import catalog, checks, rules
+from tools.judge.stages.catalog import Stage
+from tools.judge.stages.checks import MAX_UNSEEN_DELAY_S
 from tools.judge.stages.hints import build_violation
-from tools.judge.stages.stages import (
+from tools.judge.stages.scenario import (
     MAX_DELAY_S,
-    MAX_UNSEEN_DELAY_S,
     WORK_TIMEOUT_S,
     Scenario,
-    Stage,
     StageFailed,
     StageNotCheckable,
 )
@@ -110,7 +110,7 @@ def check_poison_is_dead_lettered(scenario: Scenario) -> None:
         )
     scenario.kill_program()
     scenario.start_consumer()
-    stages.expect_dead_letters(scenario)
+    checks.expect_dead_letters(scenario)
 
 
 def _was_sent_to_undeclared_queue(scenario: Scenario, poison: ScenarioEvent) -> bool:
@@ -126,12 +126,12 @@ def _was_sent_to_undeclared_queue(scenario: Scenario, poison: ScenarioEvent) -> 
 
 
 COURSE_STAGES = [
-    stages.STAGES[0],
-    stages.STAGES[1],
+    catalog.STAGES[0],
+    catalog.STAGES[1],
     Stage("recibe un evento con el formato del curso, y le da el ack", check_accepts_an_event),
-    Stage(stages.STAGES[3].title, skip_stage_needing_effects),
+    Stage(catalog.STAGES[3].title, skip_stage_needing_effects),
     Stage("muere: al volver, recibe lo que llegó mientras no estaba", check_gets_missed_events),
-    Stage(stages.STAGES[5].title, skip_stage_needing_effects),
-    Stage(stages.STAGES[6].title, skip_stage_needing_failures),
+    Stage(catalog.STAGES[5].title, skip_stage_needing_effects),
+    Stage(catalog.STAGES[6].title, skip_stage_needing_failures),
     Stage("lo que no es JSON acaba entre los mensajes fallidos", check_poison_is_dead_lettered),
 ]

@@ -8,7 +8,12 @@ from pathlib import Path
 
 from terminal import console
 from common.exchange import EXCHANGE, declare_exchange
-from tools.judge.hand_in import address, guard, submission
+from tools.judge.hand_in import (
+    address,
+    guard,
+    known_problems,
+    source_code,
+)
 from tools.judge.hand_in.launches import Launch
 from tools.judge.harness.driver import (
     collect_evidence,
@@ -20,18 +25,17 @@ from tools.judge.harness.effects import EffectsFileReader, SizeLimitExceeded
 from tools.judge.harness.harness import Harness, ProgramEnded
 from tools.judge.results import BuildResult, Conduct, StageFailure, StageResult, Violation
 from tools.judge.stages import rules
+from tools.judge.stages.catalog import STAGES, Stage
+from tools.judge.stages.checks import probe_reconnection
 from tools.judge.stages.course_checks import COURSE_STAGES
 from tools.judge.stages.hints import WHERE_EVENTS_GO, WRONG_EXCHANGE_MESSAGE, build_violation
-from tools.judge.stages.stages import (
-    STAGES,
+from tools.judge.stages.scenario import (
     START_TIMEOUT_S,
     STEP_TIMEOUT_S,
     MachineBusy,
     Scenario,
-    Stage,
     StageFailed,
     StageNotCheckable,
-    probe_reconnection,
 )
 from tools.judge.vhost.sandbox import SharedVhost
 
@@ -44,7 +48,7 @@ def is_judged_as_course_consumer(file: Path | None, course: bool | None) -> bool
 
     `course` is the user's choice. If it is None, the answer is inferred from the file.
     """
-    return bool(file and submission.is_course_consumer(file)) if course is None else course
+    return bool(file and source_code.is_course_consumer(file)) if course is None else course
 
 
 def select_stages(of_course: bool) -> list[Stage]:
@@ -92,7 +96,7 @@ class StageJudge:
     def check_stage(self, number: int, max_idle_s: float = math.inf) -> StageResult:
         """Check one stage. `max_idle_s` gives a quicker answer, which may be unfair."""
         if self.file and not self.launch:  # `grade` checks a hand-in before it makes the judge.
-            reason = submission.explain_why_cannot_run(self.file)
+            reason = known_problems.explain_why_cannot_run(self.file)
             reason = reason or address.explain_hard_coded_address(self.file)
             if reason:
                 return StageResult(StageFailure(number, "cannot run", reason))

@@ -1,7 +1,7 @@
 """The rules of the stages, and the warnings. Each is a function of the history.
 
 A rule is checked all the time, in every stage from the one that teaches it. It reports only what
-has happened. What has not happened yet is a matter of waiting, and belongs to stages.py.
+has happened. What has not happened yet is a matter of waiting, and belongs to checks.py.
 """
 
 import math
