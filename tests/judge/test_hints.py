@@ -10,6 +10,7 @@ from tests.support.running import Running
 from tests.support.student_programs import skeleton_with
 from tests.support.waiting import wait_until
 from tools.judge.hand_in import source_code
+from tools.judge.stages import catalog
 from tools.judge.stages.hints import REASONS
 from tools.system.ports import free_port
 
@@ -27,7 +28,7 @@ def follow_the_hints(url, file):
     judge = judge_of(url, file, skeleton_with("", file.suffix))
     for stage in range(1, 9):
         if failure := (result := checked(judge, stage)).failure:
-            _, hint = REASONS[failure.why].format_hints(stage, file.suffix == ".js")
+            _, hint = catalog.format_hints(failure.why, stage, file.suffix == ".js")
             judge = judge_of(url, file, skeleton_with(hint.partition("\n")[2], file.suffix))
             result = checked(judge, stage)
         assert (result.failure, result.warnings) == (None, [])
@@ -66,10 +67,12 @@ def test_only_a_program_with_the_skeletons_functions_hears_of_them(tmp_path, suf
     assert source_code.defines_skeleton_functions(file)
     file.write_text("thread.start()\nwork(event)")
     assert not source_code.defines_skeleton_functions(file)
-    for why, reason in REASONS.items():
+    for why in REASONS:
         for stage in range(1, 9):
             for of_course in False, True:
-                hints = " ".join(reason.format_hints(stage, suffix == ".js", False, of_course))
+                hints = " ".join(
+                    catalog.format_hints(why, stage, suffix == ".js", False, of_course)
+                )
                 assert not re.search(r"\b(start|work|Connection|basic_nack)\(|EFFECTS\.", hints), (
                     why
                 )

@@ -13,9 +13,9 @@ import pytest
 
 from tests.support.grading import judge_of, outcome
 from tests.support.student_programs import skeleton_with
-from tools.judge.stages import reference
+from tools.judge.stages import catalog
 
-SOLUTION = dedent(reference.PYTHON.code_for_stage(8))
+SOLUTION = dedent(catalog.code_for_stage(8))
 INDEPENDENT = "the statement and the one before it do not depend on each other"
 HARMLESS = {
     "swap channel.queue_declare('mi_espera', durable=True, arguments={'x-m": INDEPENDENT,

@@ -28,10 +28,10 @@ from tools.judge.harness.effects import EffectsFileReader
 from tools.judge.harness.history import Delivery, ScenarioEvent
 from tools.judge.harness.load import MAX_PAUSE_S
 from tools.judge.harness.recorder import HistoryRecorder
-from tools.judge.stages import reference
+from tools.judge.stages import catalog
+from tools.judge.stages.catalog import first_violation
 from tools.judge.stages.grading import StageJudge
 from tools.judge.stages.hints import REASONS, format_risk_warning, format_warning
-from tools.judge.stages.rules import first_violation
 from tools.judge.vhost.declarations import DeclarationTracker
 from tools.system.ports import free_port
 from tools.trace import risks
@@ -235,15 +235,15 @@ AFTER_A_404 = {
 
 
 def test_the_teachers_page_shows_the_solutions_that_the_hints_give():
-    assert SOLUTIONS["python"] == dedent(reference.PYTHON.code_for_stage(8)) + "\n"
-    assert SOLUTIONS["javascript"] == dedent(reference.NODEJS.code_for_stage(8)) + "\n"
+    assert SOLUTIONS["python"] == dedent(catalog.code_for_stage(8)) + "\n"
+    assert SOLUTIONS["javascript"] == dedent(catalog.code_for_stage(8, for_node=True)) + "\n"
 
 
 def test_every_reason_has_a_test_and_hints_in_both_languages():
     assert {*FAULTS, "slow retries", "not accepted", "reads dead letters"} == REASONS.keys()
     for why, (stage, *_) in FAULTS.items():
         for for_node in False, True:
-            assert all(REASONS[why].format_hints(stage, for_node)), why
+            assert all(catalog.format_hints(why, stage, for_node)), why
 
 
 def test_an_effect_that_is_read_at_an_earlier_ack_stays_after_its_own_delivery(tmp_path):

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.paths import ROOT, is_withheld
-from tools.judge.stages import reference
+from tools.judge.stages import catalog
 from tools.judge.stages.skeleton import SKELETONS
 
 NUMBERS = range(1, 8)
@@ -54,7 +54,7 @@ def skeleton_with(body: str, suffix: str = ".py") -> str:
 
 
 def stage_solution(stage: int) -> str:
-    return skeleton_with(reference.PYTHON.code_for_stage(stage))
+    return skeleton_with(catalog.code_for_stage(stage))
 
 
 def _without(sign: str, part: str) -> str:

@@ -14,7 +14,7 @@ from tests.support.running import Running
 from tests.support.waiting import wait_until
 from tests.support.watched_broker import watched
 from tests.support.written_wire import WrittenWire
-from tools.judge.stages import reference
+from tools.judge.stages import catalog
 from tools.judge.stages.skeleton import SKELETONS
 from tools.lessons import parser
 from tools.trace import clients, links, process, refusals, risk_list, risks
@@ -180,9 +180,7 @@ def test_the_kits_level_3_and_its_consumer_would_get_no_entry_under_other_names(
 def test_the_reference_solution_of_build_gets_no_entry(board, tmp_path):
     skeleton = (SKELETONS / "consumer.py.txt").read_text("utf-8")
     file = tmp_path / "mío.py"
-    file.write_text(
-        skeleton.replace("    # Aquí va lo tuyo.", reference.PYTHON.code_for_stage(8)), "utf-8"
-    )
+    file.write_text(skeleton.replace("    # Aquí va lo tuyo.", catalog.code_for_stage(8)), "utf-8")
     program = Running([sys.executable, str(file)], board.kit.environment(), tmp_path)
     board.kit.started.append(program)
     wait_until(lambda: any(each.queue for each in board.snapshot().programs), "the consumer")

@@ -18,9 +18,8 @@ from tools.judge.display import JUDGED_AS_COURSE_NOTICE, print_evidence
 from tools.judge.hand_in import run_command, source_code
 from tools.judge.hand_in.modules import NODEJS_SUFFIXES
 from tools.judge.results import BuildResult, StageFailure, StageResult
-from tools.judge.stages import progress
-from tools.judge.stages.grading import StageJudge, is_judged_as_course_consumer, select_stages
-from tools.judge.stages.hints import REASONS
+from tools.judge.stages import catalog, progress
+from tools.judge.stages.grading import StageJudge, is_judged_as_course_consumer
 from tools.judge.stages.skeleton import write_skeleton
 from tools.system.wait import wait_until
 
@@ -78,13 +77,12 @@ class StudentProgram:
         return self.file.suffix in NODEJS_SUFFIXES if self.file else "node" in str(self.program)
 
     def format_stage_title(self, stage: int) -> str:
-        stages = select_stages(self.is_course_consumer)
-        return f"{stage}. {stages[stage - 1].title}"
+        return f"{stage}. {catalog.stage_of(stage, self.is_course_consumer).title}"
 
     def hints_for_failure(self, failure: StageFailure) -> list[str]:
         in_skeleton = bool(self.file and source_code.defines_skeleton_functions(self.file))
-        return REASONS[failure.why].format_hints(
-            failure.stage, self.is_nodejs, in_skeleton, self.is_course_consumer
+        return catalog.format_hints(
+            failure.why, failure.stage, self.is_nodejs, in_skeleton, self.is_course_consumer
         )
 
     def may_need_course_flag(self, failure: StageFailure) -> bool:
@@ -92,8 +90,8 @@ class StudentProgram:
         if self.is_course_consumer:
             return False
         if self.file and source_code.is_for_build_command(self.file):
-            return (failure.stage, failure.why) == (3, "no effect")
-        return failure.stage == 3 or failure.why == "not its own"
+            return (failure.stage, failure.why) == (catalog.FIRST_EVENT_NUMBER, "no effect")
+        return failure.stage == catalog.FIRST_EVENT_NUMBER or failure.why == "not its own"
 
     def fingerprint(self) -> str:
         """Return a text that changes with the program, or "" if its files are unknown."""
@@ -202,8 +200,9 @@ def _check_on_each_save(build: StudentProgram, judge: StageJudge, hints: int) ->
 
 
 def _recheck_failed_stage(judge: StageJudge, stage: int) -> None:
-    """Check the stage that was failing. Up to stage 6, nothing has to wait for a delay."""
-    result = judge.check_stage(stage, QUICK_IDLE_S if stage <= 6 else math.inf)
+    """Check the stage that was failing, and quickly if nothing in it has to wait for a delay."""
+    is_slow = catalog.stage_of(stage).waits_for_retries
+    result = judge.check_stage(stage, math.inf if is_slow else QUICK_IDLE_S)
     if result.failure:
         console.print_line(
             f"De momento, la etapa {stage} no pasa: {result.failure.reason}.", "warn"

@@ -8,8 +8,7 @@ import uuid
 
 from ecomarket import events
 from tools.judge.harness.history import JUDGE_CONNECTION, ScenarioEvent
-from tools.judge.stages import catalog, checks, rules
-from tools.judge.stages.catalog import Stage
+from tools.judge.stages import checks, rules
 from tools.judge.stages.checks import MAX_UNSEEN_DELAY_S
 from tools.judge.stages.hints import build_violation
 from tools.judge.stages.scenario import (
@@ -123,15 +122,3 @@ def _was_sent_to_undeclared_queue(scenario: Scenario, poison: ScenarioEvent) -> 
     if last.outcome == "reject" and queue and queue.has_dead_letter_exchange:
         return True
     return any(not copy.queues for copy in history.copies.get(poison.id, []))
-
-
-COURSE_STAGES = [
-    catalog.STAGES[0],
-    catalog.STAGES[1],
-    Stage("recibe un evento con el formato del curso, y le da el ack", check_accepts_an_event),
-    Stage(catalog.STAGES[3].title, skip_stage_needing_effects),
-    Stage("muere: al volver, recibe lo que llegó mientras no estaba", check_gets_missed_events),
-    Stage(catalog.STAGES[5].title, skip_stage_needing_effects),
-    Stage(catalog.STAGES[6].title, skip_stage_needing_failures),
-    Stage("lo que no es JSON acaba entre los mensajes fallidos", check_poison_is_dead_lettered),
-]

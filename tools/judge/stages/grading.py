@@ -24,10 +24,9 @@ from tools.judge.harness.driver import (
 from tools.judge.harness.effects import EffectsFileReader, SizeLimitExceeded
 from tools.judge.harness.harness import Harness, ProgramEnded
 from tools.judge.results import BuildResult, Conduct, StageFailure, StageResult, Violation
-from tools.judge.stages import rules
-from tools.judge.stages.catalog import STAGES, Stage
+from tools.judge.stages import catalog, rules
+from tools.judge.stages.catalog import STAGES
 from tools.judge.stages.checks import probe_reconnection
-from tools.judge.stages.course_checks import COURSE_STAGES
 from tools.judge.stages.hints import WHERE_EVENTS_GO, WRONG_EXCHANGE_MESSAGE, build_violation
 from tools.judge.stages.scenario import (
     START_TIMEOUT_S,
@@ -40,7 +39,6 @@ from tools.judge.stages.scenario import (
 from tools.judge.vhost.sandbox import SharedVhost
 
 MAX_RUNS = 2  # of a stage that a busy machine has left undecided
-FIRST_EVENT_STAGE = 3  # in which the program has to process an event
 
 
 def is_judged_as_course_consumer(file: Path | None, course: bool | None) -> bool:
@@ -49,10 +47,6 @@ def is_judged_as_course_consumer(file: Path | None, course: bool | None) -> bool
     `course` is the user's choice. If it is None, the answer is inferred from the file.
     """
     return bool(file and source_code.is_course_consumer(file)) if course is None else course
-
-
-def select_stages(of_course: bool) -> list[Stage]:
-    return COURSE_STAGES if of_course else STAGES
 
 
 @dataclass(frozen=True)
@@ -119,7 +113,7 @@ class StageJudge:
         """See what kind of program has failed. A refusal may have hidden that."""
         if harness.proxy.accepted:
             _wait_until_it_consumes(harness)
-        conduct = observe_conduct(harness, has_worked=number > FIRST_EVENT_STAGE)
+        conduct = observe_conduct(harness, has_worked=number > catalog.FIRST_EVENT_NUMBER)
         if harness.proxy.refusal and not (conduct.consumes or conduct.reads_dead_letters):
             is_declared = {EXCHANGE: False} | harness.history.exchanges
             needed = [name for name in is_declared if name and not is_declared[name]]
@@ -171,7 +165,7 @@ class StageJudge:
             self.on_poll()
             if checked_at != (active_at := harness.recorder.active_at):
                 checked_at = active_at
-                if broken := rules.first_violation(harness.history, number):
+                if broken := catalog.first_violation(harness.history, number):
                     raise StageFailed(broken)
             if refusal := harness.proxy.refusal:
                 raise StageFailed(
@@ -180,7 +174,7 @@ class StageJudge:
 
         harness.on_poll = check_rules
         try:
-            select_stages(harness.history.is_of_course)[number - 1].run(scenario)
+            catalog.stage_of(number, harness.history.is_of_course).run(scenario)
             harness.recorder.record_new_effects()
             check_rules()
         except StageFailed as failed:

@@ -3,7 +3,6 @@
 from typing import NamedTuple
 
 from tools.judge.results import Violation
-from tools.judge.stages import reference
 from tools.trace import risks
 
 # The functions that hints name: in pika, and in amqplib. None is the skeleton's, which a program
@@ -20,30 +19,6 @@ CLIENT_FUNCTIONS = {
     "append": ('open(…, "a")', "fs.appendFileSync()"),
 }
 PROGRAM = "el programa"
-SOLUTION_INTRO = "Con las etapas hasta la {stage}, el cuerpo de start() queda así:"
-# What to write for each stage, for a program that the reference solution does not fit into
-PROSE_SOLUTIONS = {
-    1: "Abre la conexión con la dirección que trae la variable de entorno RABBITMQ_URL.",
-    2: "Declara con {declare} una cola durable y de nombre fijo, y enlázala a user_events con"
-    " {bind}.",
-    3: "Consume de tu cola con {consume}. Por cada evento, añade una línea con su id al archivo que"
-    " indica la variable de entorno EFFECTS_FILE.",
-    4: "Consume sin ack automático, y llama a {ack} una vez por entrega, después del trabajo.",
-    5: "Declara siempre la misma cola durable, no la vacíes al arrancar, y llama a {ack} después"
-    " del trabajo, también si el evento es reentregado.",
-    6: "Trabaja en los eventos de uno en uno. Si el id ya está en EFFECTS_FILE, no hagas el"
-    " trabajo, y llama a {ack}.",
-    7: "Declara una cola durable con x-message-ttl de 1000, x-dead-letter-exchange vacío y tu cola"
-    " en x-dead-letter-routing-key. Si el trabajo falla, envía allí una copia con {publish}, y"
-    " después llama a {ack}.",
-    8: "Recoge cualquier error, también al leer el JSON, y cuenta los intentos en una cabecera de"
-    " la copia. Tras el tercero, envíala con {publish} a una cola durable de mensajes fallidos, y"
-    " después llama a {ack}.",
-}
-COURSE_PROSE_SOLUTIONS = PROSE_SOLUTIONS | {
-    3: "Consume de tu cola con {consume}, sin ack automático, y llama a {ack} cuando el evento esté"
-    " procesado."
-}
 
 
 class FailureReason(NamedTuple):
@@ -51,21 +26,16 @@ class FailureReason(NamedTuple):
     where_to_look: str  # a template, filled with CLIENT_FUNCTIONS
     what_to_write: str = ""  # the same; by default, the hint is the reference solution
 
-    def format_hints(
-        self, stage: int, for_node: bool, in_skeleton: bool = True, of_course: bool = False
-    ) -> list[str]:
+    def format_hints(self, solution: str, for_node: bool) -> list[str]:
         """Return the hints in the order in which they are revealed."""
-        functions = {name: names[for_node] for name, names in CLIENT_FUNCTIONS.items()}
-        code = (reference.NODEJS if for_node else reference.PYTHON).code_for_stage(stage)
-        solution = f"{SOLUTION_INTRO.format(stage=stage)}\n{code}" if code else NEW_FILE_HINT
-        if of_course or not in_skeleton:
-            solution = (COURSE_PROSE_SOLUTIONS if of_course else PROSE_SOLUTIONS)[stage].format(
-                **functions
-            )
         return [
-            self.where_to_look.format(**functions),
-            self.what_to_write.format(**functions) or solution,
+            name_functions(self.where_to_look, for_node),
+            name_functions(self.what_to_write, for_node) or solution,
         ]
+
+
+def name_functions(template: str, for_node: bool) -> str:
+    return template.format(**{name: names[for_node] for name, names in CLIENT_FUNCTIONS.items()})
 
 
 def build_violation(why: str, event: str = "", **details: object) -> Violation:

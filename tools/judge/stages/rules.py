@@ -23,11 +23,7 @@ MAX_JOURNAL_ENTRIES = 5000
 REORDERING_S = 0.1  # by how much the proxy may misorder the frames of two connections
 
 
-def first_violation(history: RunHistory, stage: int) -> Violation | None:
-    for first_stage, rule in RULES:
-        if stage >= first_stage and (violation := next(rule(history), None)):
-            return violation
-    return None
+type Rule = Callable[[RunHistory], Iterator[Violation]]
 
 
 # ---------------------------------------------------------------- the roles of the queues
@@ -117,12 +113,12 @@ def _last_delivery_before(history: RunHistory, event: str, at: float) -> Deliver
 # ---------------------------------------------------------------- rules
 
 
-def _check_traffic_is_bounded(history: RunHistory) -> Iterator[Violation]:
+def check_traffic_is_bounded(history: RunHistory) -> Iterator[Violation]:
     if len(history.journal) > MAX_JOURNAL_ENTRIES:
         yield build_violation("loop", entries=MAX_JOURNAL_ENTRIES)
 
 
-def _check_queue_durable_and_unshared(history: RunHistory) -> Iterator[Violation]:
+def check_queue_durable_and_unshared(history: RunHistory) -> Iterator[Violation]:
     queues = history.declared.queues.copy()
     for name in sorted(history.declared.subscribed_queues & set(queues)):
         queue = queues[name]
@@ -133,13 +129,13 @@ def _check_queue_durable_and_unshared(history: RunHistory) -> Iterator[Violation
             yield build_violation("not its own", queue=name)
 
 
-def _check_acks_are_manual(history: RunHistory) -> Iterator[Violation]:
+def check_acks_are_manual(history: RunHistory) -> Iterator[Violation]:
     for event, deliveries in attempts_by_event(history).items():
         if not all(delivery.manual_ack for delivery in deliveries):
             yield build_violation("auto ack", event)
 
 
-def _check_effect_precedes_ack(history: RunHistory) -> Iterator[Violation]:
+def check_effect_precedes_ack(history: RunHistory) -> Iterator[Violation]:
     """Report each event that was acked before its effect.
 
     The ack of a duplicate may come early, as long as another delivery is still unsettled."""
@@ -154,7 +150,7 @@ def _check_effect_precedes_ack(history: RunHistory) -> Iterator[Violation]:
                 yield build_violation("early ack", event.id)
 
 
-def _check_nothing_is_done_twice(history: RunHistory) -> Iterator[Violation]:
+def check_nothing_is_done_twice(history: RunHistory) -> Iterator[Violation]:
     for event in history.events:
         if len(effects := history.entry_times(event.id, "effect")) > 1:
             yield build_violation(_duplicate_cause(history, event.id, *effects[:2]), event.id)
@@ -169,7 +165,7 @@ def _duplicate_cause(history: RunHistory, event: str, first: float, second: floa
     return "short memory" if "effect" in between else "twice"
 
 
-def _check_retries_are_not_broadcast(history: RunHistory) -> Iterator[Violation]:
+def check_retries_are_not_broadcast(history: RunHistory) -> Iterator[Violation]:
     for event in history.events + history.poison:
         if len(history.entry_times(event.id, "neighbour")) > len(
             history.entry_times(event.id, "published")
@@ -177,7 +173,7 @@ def _check_retries_are_not_broadcast(history: RunHistory) -> Iterator[Violation]
             yield build_violation("to everybody", event.id)
 
 
-def _check_republish_precedes_ack(history: RunHistory) -> Iterator[Violation]:
+def check_republish_precedes_ack(history: RunHistory) -> Iterator[Violation]:
     for event, copy in _republished_unprocessed_events(history):
         delivery = _last_delivery_before(history, event, copy.at)
         if (
@@ -196,7 +192,7 @@ def _check_republish_precedes_ack(history: RunHistory) -> Iterator[Violation]:
             yield build_violation("ack before copy", event)
 
 
-def _check_retries_are_delayed(history: RunHistory) -> Iterator[Violation]:
+def check_retries_are_delayed(history: RunHistory) -> Iterator[Violation]:
     by_event = attempts_by_event(history)
     for event in history.events + history.poison:
         tries = by_event.get(event.id, []) if event.failures else []
@@ -224,11 +220,11 @@ def _delay_between_attempts_s(
     return min([following.at - attempt.at, *planned])
 
 
-def _check_retries_outlive_process(history: RunHistory) -> Iterator[Violation]:
+def check_retries_outlive_process(history: RunHistory) -> Iterator[Violation]:
     return _check_messages_outlive_process(history, retry_queues(history), "retry vanishes")
 
 
-def _check_dead_letters_outlive_process(history: RunHistory) -> Iterator[Violation]:
+def check_dead_letters_outlive_process(history: RunHistory) -> Iterator[Violation]:
     return _check_messages_outlive_process(history, dead_letter_queues(history), "vanishes")
 
 
@@ -244,27 +240,11 @@ def _check_messages_outlive_process(
                 yield build_violation(why, event)
 
 
-def _check_attempts_are_limited(history: RunHistory) -> Iterator[Violation]:
+def check_attempts_are_limited(history: RunHistory) -> Iterator[Violation]:
     by_event = attempts_by_event(history)
     for event in history.poison:
         if len(by_event.get(event.id, [])) > MAX_TRIES:
             yield build_violation("for ever", event.id, tries=MAX_TRIES)
-
-
-# (the stage that teaches it, the rule). Of two violations, the first one here is reported.
-RULES: list[tuple[int, Callable[[RunHistory], Iterator[Violation]]]] = [
-    (1, _check_traffic_is_bounded),
-    (2, _check_queue_durable_and_unshared),
-    (4, _check_acks_are_manual),
-    (4, _check_effect_precedes_ack),
-    (7, _check_retries_are_not_broadcast),
-    (6, _check_nothing_is_done_twice),
-    (7, _check_retries_are_delayed),
-    (8, _check_attempts_are_limited),
-    (7, _check_republish_precedes_ack),
-    (7, _check_retries_outlive_process),
-    (8, _check_dead_letters_outlive_process),
-]
 
 
 # ---------------------------------------------------------------- questions of the scenarios
