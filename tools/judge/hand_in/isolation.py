@@ -148,6 +148,8 @@ class IsolatedCopy:
         packages = Path(sysconfig.get_path("purelib", "venv", {"base": str(home)}))
         shutil.copyfile(_connection_guard.__file__, packages / "_judge_guard.py")
         shutil.copyfile(_import_fallback.__file__, packages / "_judge_imports.py")
+        for name in "uvloop.py", "winloop.py":
+            shutil.copyfile(Path(__file__).with_name("_plain_loop.py"), packages / name)
         installed = [*map(os.path.realpath, (*site.getsitepackages(), site.getusersitepackages()))]
         sites = [path for path in map(os.path.realpath, sys.path) if path in installed]
         folders = [str(self._copy_of(folder)) for folder in self._launch.folders]
