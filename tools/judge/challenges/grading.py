@@ -18,7 +18,7 @@ from tools.judge.challenges.scenarios import (
     record_consumer_final_state,
     record_publisher_final_state,
 )
-from tools.judge.hand_in import address, guard
+from tools.judge.hand_in import guard
 from tools.judge.hand_in.launches import Launch
 from tools.judge.harness.driver import (
     collect_evidence,
@@ -164,7 +164,7 @@ def _explain_inactivity(
     if is_slow and not harness.history.program_exited:
         return "timeout", TOO_BUSY
     if not harness.proxy.accepted and harness.program.exit_code is None:
-        reason = f"el programa no se conectó con el broker del juez: {address.URL_ADVICE}"
+        reason = f"el programa no se conectó con el broker del juez: {harness.url_advice}"
         return "no connection", reason
     if in_student_vhost and harness.proxy.saw_unreadable:
         reason = (

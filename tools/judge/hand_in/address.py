@@ -11,6 +11,10 @@ URL_ADVICE = (
     f"su URL está en la variable de entorno {URL_VARIABLE} (con pika, los parámetros de la conexión"
     f' son pika.URLParameters(os.environ["{URL_VARIABLE}"]), después de import os)'
 )
+NODE_URL_ADVICE = (
+    f"su URL está en la variable de entorno {URL_VARIABLE} (con amqplib, pásale a connect()"
+    f" process.env.{URL_VARIABLE})"
+)
 JAVA_URL_ADVICE = (
     f'si lleva escrita la dirección del broker, pásale a setUri() System.getenv("{URL_VARIABLE}")'
 )

@@ -54,12 +54,12 @@ class Guard:
         script = Path(shutil.copyfile(NODE_GUARD, self._work / "guard.cjs"))
         return f'--require "{script.as_posix()}"'
 
-    def explain_refusal(self) -> str:
+    def explain_refusal(self, advice: str = URL_ADVICE) -> str:
         """Say which closed address the program has tried to reach, or return ""."""
         tried = self._first_address("refused")
         return tried and (
             f"el programa intentó conectarse a {tried}, y el juez lo impidió porque usa su propio"
-            f" broker: {URL_ADVICE}"
+            f" broker: {advice}"
         )
 
     def warn_of_fixed_address(self) -> str:

@@ -28,7 +28,7 @@ KNOWN_ERRORS = {
     "has no attribute 'start_consuming'": "start_consuming() es de BlockingConnection, la de los"
     " tutoriales de RabbitMQ; con pika.Connection los mensajes llegan sin llamarla: quita esa"
     " línea, y deja el programa en marcha como hace el esqueleto",
-    "Cannot find (module|package) 'amqplib'": "a Node le falta amqplib: en la carpeta del programa,"
+    "Cannot find (module|package) 'amqplib['/]": "a Node le falta amqplib: en la carpeta del programa,"
     " npm install amqplib",
     "package com.rabbitmq.client does not exist": "a Java le falta el cliente de RabbitMQ: pon sus"
     " .jar en la carpeta lib, junto al programa",

@@ -24,7 +24,8 @@ from ecomarket import events
 from terminal.urls import BrokerUrl
 from tools.brokers.sync_channel import Refused, SyncChannel
 from tools.judge.hand_in import working_copy
-from tools.judge.hand_in.guard import Guard
+from tools.judge.hand_in.address import NODE_URL_ADVICE, URL_ADVICE
+from tools.judge.hand_in.guard import Guard, runs_node
 from tools.judge.hand_in.isolation import IsolatedCopy
 from tools.judge.hand_in.launches import Launch
 from tools.judge.hand_in.no_proxy import no_proxy_variables
@@ -85,6 +86,7 @@ class Harness:
             exchange=exchange.EXCHANGE,
             exchange_type="fanout",
         )
+        self.url_advice = NODE_URL_ADVICE if runs_node(command) else URL_ADVICE
         self.load = LoadMeter()
         self._printed_at = time.monotonic()
         self._channel: SyncChannel | None = None
@@ -223,7 +225,7 @@ class Harness:
 
     def explain_refused_connection(self) -> str:
         """Say which of the teacher's brokers a hand-in has tried to reach, or return ""."""
-        return self._guard.explain_refusal() if self._guard else ""
+        return self._guard.explain_refusal(self.url_advice) if self._guard else ""
 
     def list_warnings(self) -> list[str]:
         """Say what the judge has changed in order to run a hand-in."""

@@ -210,9 +210,9 @@ class StageJudge:
         )
         reason = console.clean(broken.detail)
         if broken.rule == "no connection":
-            reason += f": {address.URL_ADVICE}"
+            reason += f": {harness.url_advice}"
         elif not harness.proxy.accepted and "AMQPConnectionError" in harness.program.output_tail:
-            reason += f", porque no buscó el broker del juez: {address.URL_ADVICE}"
+            reason += f", porque no buscó el broker del juez: {harness.url_advice}"
         return StageFailure(number, broken.rule, reason, evidence)
 
 
