@@ -32,6 +32,10 @@ from tools.judge.vhost.sandbox import QUEUE, DisposableBroker
 
 PUBLISHER_REASON = "publica y no consume, así que no se califica como consumidor"
 READER_REASON = "lee mensajes fallidos, y el juez solo califica consumidores de user_events"
+RECONNECTION_UNTRIED = (
+    "el juez no probó si reconecta cuando se corta la conexión, porque lo hace al pasar la última"
+    " etapa"
+)
 MAX_NAMED = 5  # of the files that did not fit into the copy
 
 
@@ -150,7 +154,13 @@ def _grade_by_stages(
         reason = READER_REASON if conduct.reads_dead_letters else PUBLISHER_REASON
         return replace(result, reason=reason if conduct.is_other_program else failure.reason)
     verdict: Verdict = "invalid" if failure else "unknown" if stages.unchecked else "valid"
-    return replace(result, verdict=verdict, reason=_describe_stages(stages), stages=stages)
+    reason = _describe_stages(stages)
+    if runs[-1].unchecked:  # The last stage has run, and the judge has seen why it cannot tell.
+        reason += f"; en la {len(runs)}, {runs[-1].unchecked}"
+    warnings = [*stages.warnings]
+    if failure or runs[-1].unchecked:
+        warnings.append(RECONNECTION_UNTRIED)
+    return replace(result, verdict=verdict, reason=reason, warnings=warnings, stages=stages)
 
 
 def _has_tried(job: GradingJob, failure: StageFailure, conduct: Conduct, is_guarded: bool) -> bool:
