@@ -13,9 +13,10 @@ from tests.support.paths import ROOT
 from tests.support.student_programs import solution
 from tools.commands import grade
 from tools.judge.gradebook import batch, jobs
+from tools.judge.gradebook.rows import RowChooser
 from tools.judge.hand_in import launches
 from tools.judge.harness.program import find_last_words
-from tools.judge.results import ALL_CHECKED_PASSED
+from tools.judge.results import ALL_CHECKED_PASSED, ungraded_result
 
 pytestmark = pytest.mark.any_broker
 
@@ -55,10 +56,15 @@ PROJECT = {
 
 
 def found(folder, files, challenges=None):
-    """Return the folder's jobs, by the path of their file."""
+    """Return the folder's jobs, by the path of their file, without those that can have no row."""
     write(folder, files)
     every = jobs.find_jobs(folder, challenges)
-    return {job.file.relative_to(folder).as_posix(): job for job in every}
+    chooser, skipped = RowChooser(every), ungraded_result(0, 0, "")
+    return {
+        job.file.relative_to(folder).as_posix(): job
+        for job in every
+        if not job.skip_reason or chooser.choose(job, skipped) != "none"
+    }
 
 
 def verdicts(table):
@@ -357,3 +363,57 @@ def test_a_consumer_that_another_file_imports_keeps_its_row(table_of):
     consumer = CONNECTION.replace(BIND, "pass") + 'listen("avisos", print)'
     table = table_of({"ana/avisos.py": consumer, "ana/main.py": "import avisos"})
     assert verdicts(table) == {"ana/avisos.py": "NO VÁLIDO", "ana/main.py": "NO VÁLIDO"}
+
+
+@pytest.mark.parametrize("also", ["", "import conexion"], ids=["is not run", "is run"])
+def test_a_program_that_only_ungraded_files_import_is_named_in_its_folders_row(table_of, also):
+    files = {"ana/publicador.py": "def publicar(): pass", "ana/textos.py": ""}
+    files |= {"ana/simular.py": f"import publicador, textos\n{also}", "ana/informe.md": ""}
+    files["ana/conexion.py"] = CONNECTION
+    files["ana/avisos.py"] = f"import textos\n{PROJECT['ana/avisos.py']}"
+    sentence = table_of(files)["ana"]["frase"]
+    assert "publicador.py" in sentence and "textos" not in sentence and "conexion" not in sentence
+
+
+@pytest.mark.parametrize("folder", ["", "ana/"])
+def test_a_consumer_that_fails_at_its_start_keeps_its_row_if_its_test_imports_it(table_of, folder):
+    consumer = f'{CONNECTION}if __name__ == "__main__": print("Error: falta un ajuste")'
+    table = table_of({f"{folder}avisos.py": consumer, f"{folder}test_avisos.py": "import avisos"})
+    assert "«Error: falta un ajuste»" in table[f"{folder}avisos.py"]["frase"]
+
+
+def test_a_notebook_or_a_document_with_a_challenges_name_has_its_own_row(table_of):
+    names = "reto1_eva.ipynb", "reto1_teo.pdf", "reto1.png", "reto1.json", "reto1.db", "informe.pdf"
+    table = table_of({f"grupo/{name}": "" for name in names})
+    assert [*table] == ["grupo/reto1_eva.ipynb", "grupo/reto1_teo.pdf", "grupo"]
+    assert "cuaderno" in table["grupo/reto1_eva.ipynb"]["frase"]
+    assert "documento" in table["grupo/reto1_teo.pdf"]["frase"]
+    assert table["grupo"]["frase"] == f"informe.pdf, reto1.json, reto1.png: {jobs.OTHER_REASON}"
+
+
+def test_the_solutions_are_a_students_work_only_outside_a_copy_of_the_kit(tmp_path):
+    files = {"soluciones/proyecto/avisos.py": CONNECTION, "soluciones/reto1.py": ""}
+    write(tmp_path / "ana", files | {"kit.py": ""})
+    write(tmp_path / "leo", files)
+    assert [*found(tmp_path, {})] == ["ana", *(f"leo/{name}" for name in files)]
+
+
+def test_a_row_says_why_the_last_stage_is_unchecked_and_that_reconnecting_is_untried(table_of):
+    losing = CONNECTION.replace('"x-dead-letter-exchange": ""', '"x-dead-letter-exchange": "no"')
+    programs = {"ana": CONNECTION, "leo": losing, "sol": CONNECTION.replace(BIND, "pass")}
+    table = table_of(
+        {f"{n}/a.py": f'{text}listen("avisos", print)' for n, text in programs.items()}
+    )
+    assert "en la 8, el mensaje va a una cola que este programa no" in table["leo/a.py"]["frase"]
+    assert "no vuelve a consumir" in table["ana/a.py"]["warnings"]
+    untried = [name for name, row in table.items() if batch.RECONNECTION_UNTRIED in row["warnings"]]
+    assert untried == ["leo/a.py", "sol/a.py"]
+
+
+@pytest.mark.skipif(not shutil.which("node"), reason="no Node on this machine")
+def test_a_program_in_node_gets_advice_for_node(table_of):
+    refused = 'process.env.EFFECTS_FILE; require("tls").connect({host: "localhost", port: 5671})'
+    without_package = 'process.env.EFFECTS_FILE; require("amqplib/callback_api")'
+    table = table_of({"ana/a.js": refused, "leo/a.js": without_package})
+    assert "process.env.RABBITMQ_URL" in table["ana/a.js"]["frase"]
+    assert "pika" not in table["ana/a.js"]["frase"] and "npm install" in table["leo/a.js"]["frase"]

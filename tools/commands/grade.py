@@ -221,6 +221,7 @@ def _grade_folder(
 
     total = sum(map(rows.is_announced, found))
     positions = count(1)
+    chooser = rows.RowChooser(found)
     # The stages need the same broker as challenge 1, which does not kill it.
     numbers = {job.number or 1 for job in found if not job.skip_reason}
     with brokers.open_broker(yes, numbers) as broker, ExitStack() as stack:
@@ -228,7 +229,7 @@ def _grade_folder(
             _check_broker_version(broker)
         stack.enter_context(table)
         for _, group in groupby(found, key=lambda job: job.shared_row):
-            _grade_group(broker, [*group], seed, announce, report)
+            _grade_group(broker, [*group], seed, chooser, announce, report)
     summary = ", ".join(f"{label}: {times}" for label, times in sorted(counts.items())) + "."
     if csv_file:
         summary += f" La tabla está en {csv_file}."
@@ -240,26 +241,31 @@ def _grade_group(
     broker: DisposableBroker | str,
     group: list[GradingJob],
     seed: int,
+    chooser: rows.RowChooser,
     announce: Callable[[GradingJob], None],
     report: Callable[[Path, ChallengeResult, bool], None],
 ) -> None:
     """Grade the jobs that may share a row, and report that row last, also after Ctrl-C."""
     rest = []
+    files = []  # all but the modules
     try:
-        for job in sorted(group, key=rows.is_announced):  # What is only named comes first.
+        # What is only named comes first, but a file comes after those that import it.
+        for job in sorted(group, key=lambda job: (len(job.importers), rows.is_announced(job))):
             if is_announced := rows.is_announced(job):
                 announce(job)
             result = _run_job_of_folder(broker, job, seed)
-            place = rows.choose_row(job, result)
+            place = chooser.choose(job, result)
             if place == "own":
                 report(job.file, result, False)
             elif is_announced:
                 console.print_line(f"  {NO_OWN_ROW[place]}")
+            if place != "none":
+                files.append(job.file)
             if place == "shared":
                 rest.append((job.file, result))
     finally:
         if rest and (folder := group[0].shared_row):
-            report(*rows.merge_rows(folder, rest, [job.file for job in group]), True)
+            report(*rows.merge_rows(folder, rest, files), True)
 
 
 def _run_job_of_folder(

@@ -21,6 +21,7 @@ from tools.judge.hand_in.modules import find_imports
 CHALLENGE_IN_NAME = re.compile(r"(?<![^\W\d_])reto[ _-]*0?([1-7])(?![0-9])", re.IGNORECASE)
 WORKSHOP_TEMPLATE = "docs/coupon_consumer.py"
 KIT_CODE = {*PACKAGES, "tools", "tests", "benchmarks"}  # in a copy of any version of the kit
+SOLUTIONS = "soluciones"  # In a copy of the kit, this folder is never a student's work.
 OTHER_LANGUAGES = ".go", ".cs", ".ts", ".rb", ".php", ".kt", ".rs", ".c", ".cpp"
 ENVIRONMENT_LINKS = "venv", "env", "lib64"  # «venv .» creates the last one.
 # Files that accompany a program, and the tables of earlier runs. They get no row.
@@ -61,8 +62,18 @@ class GradingJob(NamedTuple):
     hand_in: Path | None = None  # the student's folder, or None for a loose file
     shared_row: Path | None = None  # the folder whose row names it, unless it gets its own
     has_classmates: bool = False  # whether it is loose, beside other loose programs
-    is_imported: bool = False  # whether another file imports it
+    importers: frozenset[Path] = frozenset()  # the files that import it, also through others
     calls_consume: bool = False  # whether its own source, without its modules, is a consumer's
+
+    @property
+    def is_imported(self) -> bool:
+        return bool(self.importers)
+
+    @property
+    def is_named_document(self) -> bool:
+        """Whether it is a notebook, a document or an archive that has a challenge's name."""
+        is_document = self.file.suffix.lower() in (".ipynb", *launches.DOCUMENT_SUFFIXES)
+        return is_document and bool(parse_challenge_number(self.file.name))
 
     @property
     def is_named_challenge(self) -> bool:
@@ -95,7 +106,7 @@ class _JobFinder:
         self._challenges = challenges
         self._course = course
         self._read = cache(_read_source)
-        self._imported: set[Path] = set()
+        self._importers: dict[Path, frozenset[Path]] = {}
 
     def find_in_class(self, folder: Path) -> Iterator[GradingJob]:
         """Yield the jobs of the loose files, and then those of each student's folder."""
@@ -116,7 +127,7 @@ class _JobFinder:
     def _find_for_student(self, folder: Path) -> list[GradingJob]:
         files = [*_walk(folder)]
         # It may be a package of a loose program, or a folder of the kit that the class's folder is.
-        is_nobodys = self._imported.intersection(files) or launches.has_kit(folder.parent)
+        is_nobodys = self._importers.keys() & files or launches.has_kit(folder.parent)
         jobs = [*self._find_in_files(files, folder, student=folder)]
         if launches.is_virtual_environment(folder):
             return jobs if any(job.skip_reason != OTHER_REASON for job in jobs) else []
@@ -129,22 +140,29 @@ class _JobFinder:
     ) -> Iterator[GradingJob]:
         files = [file for file in files if not _is_kits_own(file, self._top)]
         modules = {file: self._list_modules(file, root, student) for file in files}
-        self._imported |= {
-            module
-            for file in files
-            for module in modules[file]
-            if file not in modules.get(module, ())  # Of two that import each other, either may run.
-        }
+        for file in files:
+            for module in modules[file]:
+                # Of two that import each other, either may run.
+                if file not in modules.get(module, ()):
+                    self._importers[module] = self._importers.get(module, frozenset()) | {file}
+        programs = set()
+        others = []
         for file in files:
             own = self._read(file, root)
+            importers = self._importers.get(file, frozenset())
             job = GradingJob(file, 0, "", hand_in=student, shared_row=student)._replace(
-                is_imported=file in self._imported,
-                calls_consume=own.consumes or (own.names_effects and file not in self._imported),
+                importers=importers,
+                calls_consume=own.consumes or (own.names_effects and not importers),
             )
             sources = [own, *(self._read(module, root) for module in modules[file] - {file})]
             may_consume = any(source.consumes or source.names_effects for source in sources)
-            if may_consume or job.is_named_challenge or not job.is_imported:
+            if may_consume or job.is_named_challenge or not importers:
+                programs.add(file)
                 yield from self._choose_judging(job, sources)
+            elif _is_code(file) and file.name != "__init__.py":
+                others.append(_skip(job, OTHER_REASON))
+        # Such a file may be a program too, as a publisher is. rows.py decides whether to name it.
+        yield from (job for job in others if job.importers & programs)
 
     def _list_modules(self, file: Path, root: Path, student: Path | None) -> set[Path]:
         """Return the file and all that it imports."""
@@ -205,7 +223,8 @@ def _read_source(file: Path, root: Path) -> _Source:
 
 def _explain_other_file(job: GradingJob) -> str:
     """Say why a file that is no source in Python, Node or Java is not run."""
-    if job.hand_in:  # There, a document is the report, and an archive may be the program.
+    if job.hand_in and not job.is_named_document:
+        # There, a document is the report, and an archive may be the program.
         if job.calls_consume or job.is_named_challenge:
             return OTHER_LANGUAGE_REASON
         is_document = job.skip_reason == known_problems.DOCUMENT_MESSAGE
@@ -233,8 +252,10 @@ def _walk(folder: Path) -> Iterator[Path]:
 
 
 def _list_entries(folder: Path) -> list[Path]:
-    """Leave out what a tool has created, such as .venv, __pycache__ and ._reto1.py."""
-    names = sorted(set(os.listdir(folder)) - launches.MADE_BY_TOOLS)
+    """Leave out what a tool has created, such as .venv, __pycache__ and ._reto1.py, and the
+    solutions in a copy of the kit."""
+    left_out = launches.MADE_BY_TOOLS | ({SOLUTIONS} if launches.has_kit(folder) else set())
+    names = sorted(set(os.listdir(folder)) - left_out)
     return [folder / name for name in names if name[0] != "." and not _is_support(folder / name)]
 
 

@@ -12,14 +12,32 @@ from tools.judge.gradebook.jobs import CLOSED_FOLDER_REASON, GradingJob
 from tools.judge.harness.program import find_last_words
 from tools.judge.results import ChallengeResult, ungraded_result
 
+type Place = Literal["own", "shared", "none"]
 
-def choose_row(job: GradingJob, result: ChallengeResult) -> Literal["own", "shared", "none"]:
-    """Return whether a result has a row of its own, is named in its folder's, or has none."""
+
+class RowChooser:
+    """Decides whether a result has a row of its own, is named in its folder's, or has none.
+
+    A file counts as a module only if a graded program imports it. So give this the result of each
+    program before those of the files that it imports."""
+
+    def __init__(self, jobs: list[GradingJob]) -> None:
+        self._may_be_graded = {job.file for job in jobs if not job.skip_reason}
+
+    def choose(self, job: GradingJob, result: ChallengeResult) -> Place:
+        job = job._replace(importers=job.importers & self._may_be_graded)
+        place = _choose_row(job, result)
+        if place != "own":
+            self._may_be_graded.discard(job.file)
+        return "own" if place == "shared" and not job.shared_row else place
+
+
+def _choose_row(job: GradingJob, result: ChallengeResult) -> Place:
     if _was_put_to_the_test(job, result) or job.skip_reason == CLOSED_FOLDER_REASON:
         return "own"
     if _is_only_a_module(job, result):
         return "none"
-    if job.is_named_challenge or not job.shared_row or _may_be_consumer(job, result):
+    if job.is_named_challenge or job.is_named_document or _may_be_consumer(job, result):
         return "own"
     return "shared"
 
@@ -51,7 +69,7 @@ def _is_for_publisher(job: GradingJob) -> bool:
 def is_announced(job: GradingJob) -> bool:
     """Return whether the job gets a title on the screen, because it is run or has its own row."""
     skipped = ungraded_result(job.number, 0, job.skip_reason)
-    return not job.skip_reason or choose_row(job, skipped) == "own"
+    return not job.skip_reason or RowChooser([]).choose(job, skipped) == "own"
 
 
 def merge_rows(
