@@ -158,6 +158,12 @@ def add_grade_flags(parser: KitArgumentParser) -> None:
         " reto; solo sustituye una tabla suya en la que no nota cambios; si duda, guarda antes"
         " una copia .orig",
     )
+    parser.add_argument(
+        "--checklist",
+        action="store_true",
+        help="de una carpeta: ejecuta las dos demos del README en el proyecto de cada estudiante, y"
+        " le da una fila con diez comprobaciones",
+    )
     add_course_flag(parser, "con los retos")
     parser.add_argument("--json", action="store_true", help="el veredicto, como un JSON por línea")
 

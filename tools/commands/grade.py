@@ -13,6 +13,7 @@ from pathlib import Path
 from terminal import cli, console
 from terminal.broker.greeting import require_quorum_queues
 from terminal.config import ROOT
+from tools.commands import grade_checklist
 from tools.judge import brokers
 from tools.judge.challenges.grading import grade
 from tools.judge.challenges.rules import RULES
@@ -42,6 +43,8 @@ NO_OWN_ROW = {
 
 
 def run(arguments: Namespace) -> int:
+    if arguments.checklist:
+        return grade_checklist.run(arguments, RESULTS_FOLDER)
     return main(
         arguments.file,
         arguments.program,

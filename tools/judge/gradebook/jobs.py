@@ -39,7 +39,7 @@ CLOSED_FOLDER_REASON = (
     "es un enlace, o una carpeta que no se puede leer: pon en su lugar una copia de la entrega"
 )
 UNCHANGED_REASON = "es el programa de partida, sin cambios"
-# The _hash_source() of retos/reto1_muerte.py to reto7_todo.py. The digests are stored because a
+# The hash_source() of retos/reto1_muerte.py to reto7_todo.py. The digests are stored because a
 # student may have edited those files, or added others to retos/.
 STARTER_DIGESTS = {
     "f419522ce16d8c59",
@@ -110,8 +110,8 @@ class _JobFinder:
 
     def find_in_class(self, folder: Path) -> Iterator[GradingJob]:
         """Yield the jobs of the loose files, and then those of each student's folder."""
-        entries = _list_entries(folder)
-        subfolders = [*filter(_can_enter, entries)]
+        entries = list_entries(folder)
+        subfolders = [*filter(can_enter, entries)]
         loose = [*self._find_in_files(sorted({*entries} - {*subfolders}), folder, student=None)]
         programs = {job.file for job in loose if _is_code(job.file) and not job.is_imported}
         for job in loose:
@@ -125,7 +125,7 @@ class _JobFinder:
                 yield from self._find_for_student(subfolder)
 
     def _find_for_student(self, folder: Path) -> list[GradingJob]:
-        files = [*_walk(folder)]
+        files = [*walk(folder)]
         # It may be a package of a loose program, or a folder of the kit that the class's folder is.
         is_nobodys = self._importers.keys() & files or launches.has_kit(folder.parent)
         jobs = [*self._find_in_files(files, folder, student=folder)]
@@ -186,7 +186,7 @@ class _JobFinder:
             return [_skip(job._replace(number=number), _explain_other_file(job))]
         if sources[0].names_effects:
             return [job]
-        if _hash_source(file) in STARTER_DIGESTS:
+        if hash_source(file) in STARTER_DIGESTS:
             job = _skip(job, UNCHANGED_REASON)
         is_script_of_kit = file.name in SCRIPTS and os.path.isfile(file.with_name("kit.py"))
         if (self._challenges or number) and not is_script_of_kit:
@@ -240,18 +240,18 @@ def _is_code(file: Path) -> bool:
 # ---------------------------------------------------------------- the folders
 
 
-def _walk(folder: Path) -> Iterator[Path]:
+def walk(folder: Path) -> Iterator[Path]:
     """Yield the files in and below a student's folder, and each folder that cannot be entered."""
-    for entry in _list_entries(folder):
-        if not _can_enter(entry):
+    for entry in list_entries(folder):
+        if not can_enter(entry):
             yield entry
         elif _is_kit_code(entry):
-            yield from (file for file in _walk(entry) if parse_challenge_number(file.name))
+            yield from (file for file in walk(entry) if parse_challenge_number(file.name))
         elif not launches.is_virtual_environment(entry):
-            yield from _walk(entry)
+            yield from walk(entry)
 
 
-def _list_entries(folder: Path) -> list[Path]:
+def list_entries(folder: Path) -> list[Path]:
     """Leave out what a tool has created, such as .venv, __pycache__ and ._reto1.py, and the
     solutions in a copy of the kit."""
     left_out = launches.MADE_BY_TOOLS | ({SOLUTIONS} if launches.has_kit(folder) else set())
@@ -266,7 +266,7 @@ def _is_support(path: Path) -> bool:
     return is_environment and os.path.islink(path)
 
 
-def _can_enter(folder: Path) -> bool:
+def can_enter(folder: Path) -> bool:
     """Return whether the folder can be read and is no link, which may lead anywhere."""
     try:
         os.listdir(os.path.join(folder, "."))  # With the dot, this also needs the permission x.
@@ -288,12 +288,12 @@ def _is_kits_own(file: Path, top: Path) -> bool:
         relative = file.relative_to(folder)
         if os.path.isfile(folder / "kit.py") and os.path.isfile(ROOT / relative):
             if relative.as_posix() in (*SCRIPTS, WORKSHOP_TEMPLATE):
-                return _hash_source(file) == _hash_source(ROOT / relative)
+                return hash_source(file) == hash_source(ROOT / relative)
             return relative.parts[0] in ("kit.py", "docs", "lecciones") or not _is_code(file)
     return False
 
 
-def _hash_source(file: Path) -> str:
+def hash_source(file: Path) -> str:
     """Return a digest that ignores whitespace, and so the line ends of Windows."""
     words = source_code.read_source(file).split()
     return hashlib.sha256(" ".join(words).encode(errors="replace")).hexdigest()[:16]

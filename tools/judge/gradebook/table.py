@@ -1,11 +1,11 @@
-"""The file that --csv writes, with one row for each program of a folder."""
+"""The file that --csv writes, with one row for each program or each student of a folder."""
 
 import csv
 import io
 import os
 import re
 import shutil
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
@@ -31,22 +31,31 @@ class ResultsCsvWriter:
     written.
     """
 
-    def __init__(self, path: Path | None, state: Path) -> None:
+    def __init__(
+        self,
+        path: Path | None,
+        state: Path,
+        columns: tuple[str, ...] = COLUMNS,
+        is_unedited_row: Callable[[list[str]], bool] | None = None,
+    ) -> None:
         """Check that the file may be written. Its contents are kept until the block ends.
 
-        `state` is the folder in which the kit records what it has written."""
+        `state` is the folder in which the kit records what it has written. A table of other
+        `columns` says with `is_unedited_row` how its rows are told from a teacher's."""
         if path and path.suffix.lower() != ".csv":
             cli.wrong_usage(f"el archivo de --csv tiene que acabar en .csv, y es {path.name}")
         self._path = path
         self._partial = path and path.with_suffix(f".parcial{path.suffix}")
         self._state = state
+        self._columns = columns
+        self._is_unedited_row = is_unedited_row
         if path:
             with _translate_os_errors(path):
                 self._check_writable(path)
 
     def _check_writable(self, path: Path) -> None:
         if path.is_file() and not own_files.is_safe_to_overwrite(
-            path, self._state, _has_table_format
+            path, self._state, self._has_table_format
         ):
             cli.wrong_usage(
                 f"{path} ya existe y no es una tabla tal como la dejó grade, así que se queda"
@@ -58,6 +67,21 @@ class ResultsCsvWriter:
             path.unlink()
         elif path.stat().st_size:
             console.print_line(f"{path} es la tabla de una calificación anterior: se sustituye.")
+
+    def _has_table_format(self, content: bytes) -> bool:
+        """Return whether a file has the columns of a release, and only rows that grade writes."""
+        try:
+            text = io.StringIO(content.decode("utf-8-sig"), newline="")
+            header, *rows = csv.reader(text, delimiter=";")
+        except ValueError, csv.Error:
+            return False
+        if any(len(row) != len(header) for row in rows):
+            return False
+        if self._is_unedited_row:
+            return tuple(header) == self._columns and all(map(self._is_unedited_row, rows))
+        return tuple(header) in RELEASED_COLUMNS and all(
+            _is_consistent_result_row(*row[1:]) for row in rows
+        )
 
     def _back_up_unless_unchanged(self, path: Path) -> None:
         """Only a digest proves it unchanged, because the format hides a remark in a sentence."""
@@ -79,7 +103,7 @@ class ResultsCsvWriter:
             with suppress(OSError):  # Some drives refuse chmod.
                 shutil.copymode(self._path, self._partial)
         self._writer = csv.writer(self._stream, delimiter=";")
-        self._write_row(COLUMNS)
+        self.write_row(self._columns)
         return self
 
     def __exit__(self, error_type: type[BaseException] | None, *_: object) -> None:
@@ -105,7 +129,7 @@ class ResultsCsvWriter:
     def write_result(self, file: str, result: ChallengeResult, sentence: str) -> None:
         first_rule = next(iter(result.broken), "")
         stages = result.stages
-        self._write_row(
+        self.write_row(
             (
                 file,
                 result.challenge or "",
@@ -117,7 +141,7 @@ class ResultsCsvWriter:
             )
         )
 
-    def _write_row(self, cells: tuple) -> None:
+    def write_row(self, cells: tuple) -> None:
         with _translate_os_errors(self._partial):
             self._writer.writerow(map(_escape_formula, cells))
             self._stream.flush()
@@ -136,18 +160,6 @@ def _translate_os_errors(path: Path | None) -> Iterator[None]:
         ) from None
     except OSError as error:
         raise ConfigError(f"No se puede escribir {path} ({console.reason(error)}).") from None
-
-
-def _has_table_format(content: bytes) -> bool:
-    """Return whether a file has the columns of some release, and only rows that grade writes."""
-    try:
-        text = io.StringIO(content.decode("utf-8-sig"), newline="")
-        header, *rows = csv.reader(text, delimiter=";")
-    except ValueError, csv.Error:
-        return False
-    return tuple(header) in RELEASED_COLUMNS and all(
-        len(row) == len(header) and _is_consistent_result_row(*row[1:]) for row in rows
-    )
 
 
 def _is_consistent_result_row(

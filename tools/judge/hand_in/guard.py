@@ -36,7 +36,7 @@ class Guard:
     def __init__(self, work: Path, variables: Mapping[str, str]) -> None:
         self._work = work
         judge_port = urlsplit(variables[URL_VARIABLE]).port
-        allowed = judge_port, urlsplit(variables["SERVICE_URL"]).port
+        allowed = judge_port, urlsplit(variables.get("SERVICE_URL", "")).port
         urls = [url for url in list_teachers_urls() if _port_of(url) not in allowed]
         led = sorted({_port_of(url) for url in urls if url.scheme == "amqp"})
         # A port is closed on every host, because a broker has many names and addresses. Only the

@@ -16,9 +16,10 @@ NOTEBOOK_MESSAGE = (
     "lleva comandos de un cuaderno (los que empiezan por ! o %), que no son Python: quítalos"
 )
 DOCUMENT_MESSAGE = "es un documento, no un programa: hace falta el archivo .py"
+ARCHIVE_SUFFIXES = ".zip", ".rar", ".7z", ".gz"
 NOT_PROGRAMS = {
     (".ipynb",): "es un cuaderno: descárgalo como archivo .py",
-    (".zip", ".rar", ".7z", ".gz"): "es un archivo comprimido: extrae el programa",
+    ARCHIVE_SUFFIXES: "es un archivo comprimido: extrae el programa",
     (".pdf", ".doc", ".docx", ".odt", ".rtf", ".png", ".jpg"): DOCUMENT_MESSAGE,
 }
 KNOWN_ERRORS = {
@@ -28,8 +29,8 @@ KNOWN_ERRORS = {
     "has no attribute 'start_consuming'": "start_consuming() es de BlockingConnection, la de los"
     " tutoriales de RabbitMQ; con pika.Connection los mensajes llegan sin llamarla: quita esa"
     " línea, y deja el programa en marcha como hace el esqueleto",
-    "Cannot find (module|package) 'amqplib['/]": "a Node le falta amqplib: en la carpeta del programa,"
-    " npm install amqplib",
+    "Cannot find (module|package) 'amqplib['/]": "a Node le falta amqplib: en la carpeta del"
+    " programa, npm install amqplib",
     "package com.rabbitmq.client does not exist": "a Java le falta el cliente de RabbitMQ: pon sus"
     " .jar en la carpeta lib, junto al programa",
 }

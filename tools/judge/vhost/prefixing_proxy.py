@@ -4,6 +4,7 @@ Every name and routing key reaches the broker with a prefix that the client neve
 may therefore give a queue any name, even that of an existing queue with messages.
 """
 
+import math
 import secrets
 from collections.abc import Callable
 from typing import Any
@@ -18,7 +19,7 @@ from tools.trace.topology import DIRECT_REPLY_TO
 from tools.wire.channels import field_as_text
 from tools.wire.events import WireEvent
 from tools.wire.proxy import CLOSE_METHODS, AmqpProxy, ProxiedConnection
-from tools.wire.relay_process import BODY, METHOD
+from tools.wire.relay_process import BODY, HEADER, METHOD
 
 EXCHANGE_FIELDS = {
     "exchange",
@@ -38,6 +39,7 @@ class PrefixingProxy(AmqpProxy):
     """
 
     rewrites_names = True
+    ttl_divisor = 1  # The broker gets each TTL divided by this, and the callbacks the client's own.
 
     def __init__(
         self,
@@ -73,6 +75,8 @@ class PrefixingProxy(AmqpProxy):
             self.refusal = pending.text
 
     def rewrite_for_broker(self, frame: bytes) -> bytes:
+        if frame[0] == HEADER and self.ttl_divisor > 1:
+            return self._shorten_expiration(frame)
         if frame[0] != METHOD or frame[1:3] == b"\0\0":
             return frame
         request = _parse_frame(frame).method
@@ -92,8 +96,17 @@ class PrefixingProxy(AmqpProxy):
                 if self._needs_prefix(field, value):
                     prefix = self._prefix if isinstance(value, str) else self._prefix.encode()
                     fields[field] = prefix + value
+                elif field == "x-message-ttl" and isinstance(value, int) and self.ttl_divisor > 1:
+                    fields[field] = math.ceil(value / self.ttl_divisor)
         self._record_declaration(sent.method)
         return sent.marshal()
+
+    def _shorten_expiration(self, frame: bytes) -> bytes:
+        header = _parse_frame(frame)
+        if not (ttl_ms := str(header.properties.expiration)).isdecimal():
+            return frame
+        header.properties.expiration = str(math.ceil(int(ttl_ms) / self.ttl_divisor))
+        return header.marshal()
 
     def rewrite_for_client(self, frame: bytes) -> bytes:
         if frame[0] == METHOD:

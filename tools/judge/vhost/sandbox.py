@@ -245,7 +245,7 @@ class SharedVhost:
         self._report_lock = threading.Lock()  # the proxy has two threads for each connection
         self._copied = 0  # how many of the program's messages were routed to loyalty_queue
 
-    def open_proxy(self, listener: SandboxListener) -> AmqpProxy:
+    def open_proxy(self, listener: SandboxListener) -> PrefixingProxy:
         def on_request(request: Any) -> None:
             self.declared.apply_request(request)
             listener.on_request(request)
