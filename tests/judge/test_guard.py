@@ -72,6 +72,10 @@ def assert_led(run, files, port):
         CONNECT,
         WITH_ASYNCIO,
         WITH_ASYNCIO.replace("127.0.0.1", "localhost"),
+        WITH_ASYNCIO.replace("asyncio.run", "import uvloop; uvloop.run"),
+        f"import winloop; winloop.install(); {WITH_ASYNCIO}",
+        "import asyncio, uvloop; asyncio.set_event_loop_policy(uvloop.EventLoopPolicy());"
+        + WITH_ASYNCIO,
         "import socket; socket.socket().connect_ex(('localhost', PORT))",
         "import socket; socket.create_connection(('::ffff:127.0.0.1', 'PORT'))",
         "import socket; socket.create_connection(('rabbitmq.invalid', PORT))",

@@ -1,0 +1,298 @@
+"""`grade --checklist`: a right project gets ten «sí», and each mistake gets its own cell."""
+
+import csv
+import json
+import os
+import shutil
+import sys
+from contextlib import nullcontext
+from pathlib import Path
+
+import pytest
+
+import kit as kit_py
+from tests.support import course_project, repetitions
+from tests.support.grading import write
+from tests.support.names import queues_of
+from tests.support.paths import ROOT
+from tests.support.releases import KIT_PY, unpack_today
+from tests.support.running import Running
+from tests.support.waiting import wait_until
+from tools.commands import grade
+from tools.judge import brokers
+from tools.judge.checklist import grading, projects
+from tools.judge.checklist.grading import COLUMNS, ITEMS
+from tools.judge.checklist.items import NO, UNCHECKED, YES
+from tools.judge.checklist.projects import (
+    ANALYTICS,
+    EMAIL,
+    LOYALTY,
+    PUBLISHER,
+    READER,
+    SCRIPTS,
+    SETUP,
+    SIMULATOR,
+)
+
+SOLUTION = ROOT / "soluciones" / "proyecto"
+SHARED = "rabbit.py"
+RETRY = "        rabbit.retry("
+WAY_BACK = '"x-dead-letter-routing-key": queue}'
+# name -> (the cells that are no «sí», words of a reason, the file, its old and its new text)
+MISTAKES = {
+    "a direct exchange": ({"fanout": NO}, "otro tipo", SHARED, '"fanout"', '"direct"'),
+    "one queue for two": (
+        {"demo": NO, "durables": UNCHECKED},
+        "se reparten",
+        *(LOYALTY, '"loyalty_queue"', '"email_queue"'),
+    ),
+    "transient": ({"nivel 2": NO}, "delivery_mode", PUBLISHER, "mode=2))", "mode=1))"),
+    "no confirm": (
+        {"nivel 3": NO, "reenvío": UNCHECKED},
+        "sin pedir",
+        *(PUBLISHER, "3: level_3}", "3: level_2}"),
+    ),
+    "no resending": ({"reenvío": NO}, "otra vez", PUBLISHER, "(1, 2, 4, 8, 16)", "()"),
+    "ack before copy": (
+        {"ack": NO},
+        "antes de publicar",
+        *(ANALYTICS, RETRY, f"        channel.basic_ack(method.delivery_tag); return{RETRY[7:]}"),
+    ),
+    "a transient queue": (
+        {"durables": NO},
+        "no es durable",
+        *(SHARED, "queue_declare(queue, durable=True", "queue_declare(queue, durable=False"),
+    ),
+    "equal delays": ({"reintentos": NO}, "5 s, 5 s", SHARED, "(5, 30, 120)", "(5, 5, 5)"),
+    "a retry for all": (
+        {"reintentos": NO},
+        "llega a",
+        *(SHARED, WAY_BACK, '"x-dead-letter-exchange": EXCHANGE}'),
+    ),
+    "a retry for nobody": ({"reintentos": NO, "DLQ": NO}, "no vuelve", SHARED, WAY_BACK, "}"),
+    "the reader's queue": (
+        {"DLQ": NO},
+        "no recibe lo de",
+        *(READER, "rabbit.DEAD_LETTER_QUEUE", '"fallidos"'),
+    ),
+    "a dropped failure": (
+        {"reintentos": UNCHECKED, "DLQ": UNCHECKED},
+        "o se tira",
+        *(SHARED, "    publish_confirmed(connection, body, copy", "    dict(a=body, b=copy"),
+    ),
+}
+
+
+def checked(url: str, folder: Path) -> grading.Row:
+    """If the machine is too busy, try again, as the judge advises."""
+    row = grading.check_project(url, folder)
+    if "muy ocupado" in row.as_json()["motivos"]:
+        repetitions.note("the checklist found the machine too busy")
+        row = grading.check_project(url, folder)
+    return row
+
+
+def failing(row: grading.Row) -> dict[str, str]:
+    return {item: cell.mark for item, cell in row.cells.items() if cell.mark != YES}
+
+
+@pytest.fixture
+def project(tmp_path):
+    return shutil.copytree(SOLUTION, tmp_path / "entregas" / "ana")
+
+
+def edit(file: Path, old: str, new: str) -> None:
+    text = file.read_text("utf-8")
+    assert text.count(old) == 1, old
+    file.write_text(text.replace(old, new), "utf-8")
+
+
+# ---------------------------------------------------------------- the cells
+
+
+@pytest.mark.slow
+@pytest.mark.also_on_rabbitmq("3.10", reason="the judge's node may be of any version")
+@pytest.mark.parametrize("whose", ["del kit", "de la solución"])
+def test_the_kit_and_the_solution_get_ten_yeses_beside_queues_that_stay(kit, tmp_path, whose):
+    kit.declare()
+    kit.publish_event()
+    before = queues_of(kit.with_api())
+    row = checked(kit.url, unpack_today(tmp_path / "kit") if whose == "del kit" else SOLUTION)
+    assert row.list_reasons() == [f"copia sin cambios {whose}: {', '.join(SCRIPTS)}"]
+    assert row.as_json()["síes"] == 10
+    assert queues_of(kit.with_api()) == before and kit.depth("email_queue") == 1
+
+
+@pytest.mark.slow
+@pytest.mark.any_broker
+@pytest.mark.parametrize("mistake", MISTAKES)
+def test_a_mistake_of_one_line_changes_only_its_own_cells(kit, project, mistake):
+    cells, words, file, old, new = MISTAKES[mistake]
+    edit(project / file, old, new)
+    row = checked(kit.url, project)
+    assert failing(row) == cells and words in row.as_json()["motivos"], row
+
+
+@pytest.mark.slow
+@pytest.mark.any_broker
+def test_a_missing_file_is_a_no_and_a_missing_package_is_not(kit, project, teachers_port):
+    (project / SETUP).unlink()
+    edit(project / READER, "import rabbit", "import paquete_que_falta")
+    (project / "scripts").mkdir()
+    (project / SIMULATOR).rename(project / "scripts" / SIMULATOR)
+    fixed = f'URL = "amqp://ana:luna-7@rabbitmq:{teachers_port}/tienda" or'
+    edit(project / SHARED, "URL = os.", f"{fixed} os.")
+    row = checked(kit.url, project)
+    assert failing(row) == {"archivos": NO, "durables": NO, "DLQ": UNCHECKED}
+    reasons = row.as_json()["motivos"]
+    for words in f"falta {SETUP}", "paquete_que_falta", f"scripts/{SIMULATOR}", "dirección fija":
+        assert words in reasons
+    assert "luna-7" not in reasons
+
+
+def course_script(*arguments: str) -> str:
+    return f"import sys, curso\nsys.argv[1:] = {[*arguments]}\ncurso.main()"
+
+
+@pytest.mark.slow
+@pytest.mark.any_broker
+@pytest.mark.parametrize(
+    "fails, change, cells",
+    [
+        ("always", ("", ""), {}),
+        ("3", ("", ""), {"DLQ": UNCHECKED}),
+        ("always", ("requeue=False", "requeue=True"), {"reintentos": NO, "DLQ": NO}),
+        ("0", ("channel.basic_ack(method.delivery_tag)\n            print", "print"), {"ack": NO}),
+    ],
+    ids=["a rejection", "the last attempt succeeds", "for ever", "auto_ack"],
+)
+def test_a_project_that_copies_on_another_connection_and_rejects_is_ticked_too(
+    kit, tmp_path, fails, change, cells
+):
+    source = Path(course_project.__file__).read_text("utf-8").replace(*change)
+    if fails == "0":
+        source = source.replace("(queue, on_event)", "(queue, on_event, auto_ack=True)")
+        cells = cells | {"reintentos": UNCHECKED, "DLQ": UNCHECKED}
+    files = {"curso.py": source, READER: course_script("dead_letters")}
+    files |= {PUBLISHER: course_script("publish", "Juan"), SIMULATOR: course_script("publish", "A")}
+    for name in EMAIL, LOYALTY:
+        files[name] = course_script("consume", name, "--fails", fails)
+    write(tmp_path / "leo", files)
+    of_what_it_lacks = {"archivos": NO, "durables": NO, "nivel 3": NO, "reenvío": UNCHECKED}
+    row = checked(kit.url, tmp_path / "leo")
+    assert failing(row) == of_what_it_lacks | cells, row
+
+
+@pytest.mark.slow
+@pytest.mark.any_broker
+def test_on_a_busy_machine_what_did_not_happen_is_unchecked(kit, tmp_path, monkeypatch):
+    connects = "import os, pika; pika.Connection(pika.URLParameters(os.getenv('RABBITMQ_URL')))"
+    write(tmp_path / "leo", {PUBLISHER: f"{connects}.close()"})
+    assert grading.check_project(kit.url, tmp_path / "leo").cells["nivel 2"].mark == NO
+    monkeypatch.setattr("tools.judge.harness.load.MAX_PAUSE_S", -1)
+    assert grading.check_project(kit.url, tmp_path / "leo").cells["nivel 2"].mark == UNCHECKED
+
+
+@pytest.mark.slow
+def test_without_the_judges_broker_nothing_is_marked(project):
+    for name in set(SCRIPTS) - {SETUP}:
+        (project / name).unlink()
+    row = grading.check_project("amqp://127.0.0.1:9", project)
+    assert failing(row) == dict.fromkeys(ITEMS, UNCHECKED)
+
+
+# ---------------------------------------------------------------- the folders
+
+
+@pytest.mark.parametrize(
+    "files, found",
+    [
+        ([PUBLISHER, f"scripts/{SIMULATOR}", "docs/informe.md"], ["."]),
+        ([PUBLISHER, f"antes/{PUBLISHER}", f"copia/{PUBLISHER}"], ["."]),
+        ([f"ana/{PUBLISHER}"], ["ana"]),
+        ([SETUP, f"ana/{EMAIL}", f"leo/src/{EMAIL}"], ["ana", "leo"]),
+        (["ana/a.py", "leo.zip", "notas.txt", "__MACOSX/a", ".git/a"], ["ana", "leo.zip"]),
+    ],
+)
+def test_a_folder_is_one_project_or_has_one_for_each_student(tmp_path, files, found):
+    write(tmp_path, dict.fromkeys(files, ""))
+    assert [str(each.relative_to(tmp_path)) for each in projects.find_projects(tmp_path)] == found
+
+
+def test_the_topmost_script_counts_and_never_that_of_the_kits_solution(tmp_path):
+    names = "kit.py", EMAIL, f"viejo/{EMAIL}", f"soluciones/proyecto/{SETUP}", f"tests/{READER}"
+    write(tmp_path, dict.fromkeys(names, ""))
+    assert projects.find_scripts(tmp_path) == {EMAIL: tmp_path / EMAIL}
+
+
+# ---------------------------------------------------------------- the command
+
+
+@pytest.fixture
+def checklist(tmp_path, monkeypatch):
+    """Return a function that runs the command on a class whose folders need no broker."""
+    monkeypatch.setattr(brokers, "open_broker", lambda *_: nullcontext("amqp://127.0.0.1:9"))
+    monkeypatch.setattr(grade, "RESULTS_FOLDER", tmp_path / ".state")
+    monkeypatch.setattr(kit_py.environment, "enter", lambda *_, **__: None)
+    monkeypatch.setattr("terminal.console._output._json_mode", False)
+    write(tmp_path / "entregas", {"=eva/consumidor.py": "", "leo.zip": ""})
+
+    def checklist(*flags: str, table: str = "notas.csv") -> int:
+        words = "grade", str(tmp_path / "entregas"), "--checklist", f"--csv={tmp_path / table}"
+        monkeypatch.setattr(sys, "argv", ["kit.py", *words, *flags])
+        with pytest.raises(SystemExit) as ended:
+            kit_py.cli.run(kit_py.main)
+        return ended.value.code or 0
+
+    return checklist
+
+
+def table_in(file: Path) -> list[dict[str, str]]:
+    with file.open(encoding="utf-8-sig", newline="") as stream:
+        return [*csv.DictReader(stream, delimiter=";")]
+
+
+def test_the_table_and_the_json_have_a_row_for_everybody(checklist, tmp_path, capsys):
+    assert checklist("--json") == 0
+    eva, leo = map(json.loads, capsys.readouterr().out.splitlines())
+    assert (*eva,) == COLUMNS and (eva["síes"], eva[UNCHECKED]) == (0, 10)
+    assert "con grade, sin --checklist" in eva["motivos"] and "extrae" in leo["motivos"]
+    as_text = [{name: str(cell) for name, cell in row.items()} for row in (eva, leo)]
+    assert table_in(tmp_path / "notas.csv") == [as_text[0] | {"estudiante": "'=eva"}, as_text[1]]
+
+
+def test_a_table_with_a_teachers_mark_stays_also_after_a_move(checklist, tmp_path):
+    assert checklist() == checklist() == 0
+    shutil.copy(tmp_path / "notas.csv", tmp_path / "movida.csv")
+    assert checklist(table="movida.csv") == 0 and (tmp_path / "movida.csv.orig").exists()
+    marked = (tmp_path / "notas.csv").read_bytes().replace(b"eva;sin comprobar", b"eva;no")
+    for name in "notas.csv", "otra.csv":
+        (tmp_path / name).write_bytes(marked)
+        assert checklist(table=name) == 2 and (tmp_path / name).read_bytes() == marked
+
+
+@pytest.mark.parametrize("flag", ["--course", "--no-course", "--challenge=1", "--command=node"])
+def test_a_flag_of_the_challenges_is_refused(checklist, tmp_path, flag):
+    assert checklist(flag) == 2 and not (tmp_path / "notas.csv").exists()
+
+
+@pytest.mark.slow
+def test_ctrl_c_leaves_the_rows_so_far_and_no_process(server, project, tmp_path):
+    write(project.parent, {"alba/informe.md": ""})
+    pid_file = tmp_path / "pid"
+    note_pid = f"import os; open({str(pid_file)!r}, 'w').write(str(os.getpid()))"
+    edit(project / EMAIL, "import rabbit", f"import rabbit; {note_pid}")
+    words = "grade", str(project.parent), "--checklist", f"--csv={tmp_path / 'notas.csv'}"
+    running = Running(
+        [sys.executable, "-c", KIT_PY, *words], {**os.environ}, unpack_today(tmp_path / "kit")
+    )
+    try:
+        wait_until(
+            lambda: pid_file.exists() and pid_file.read_text(), "a consumer", running.text, 120
+        )
+        assert running.interrupt() == 130
+    finally:
+        running.kill()
+    assert [row["estudiante"] for row in table_in(tmp_path / "notas.parcial.csv")] == ["alba"]
+    assert "motivos de alba" in running.text() and not (tmp_path / "notas.csv").exists()
+    assert not Path("/proc", pid_file.read_text()).exists()
