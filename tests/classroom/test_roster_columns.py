@@ -209,3 +209,29 @@ def test_a_device_in_a_meetings_report_is_skipped_although_its_columns_disagree(
     header = "Nombre (nombre original),Nombre,Apellido,Duración"
     lines = "Ana López,Ana,López,5", "Galaxy S21,Ana,López,5", "Promedio,del,grupo,5"
     assert names_in(tmp_path, header, *lines) == ["Ana López"]
+
+
+@pytest.mark.parametrize(
+    "lines",
+    [
+        ["Nombre"],
+        ["Apellidos,Nombre"],
+        ["Matrícula,Apellidos,Nombre,Correo"],
+        ["Nº;Nombre;Apell.", ";;"],
+        [GITHUB],
+        ["IES Las Lomas", "Curso 2026", "Nº,Alumno,Correo"],
+        ["IES Sol, Lima", "Grupo A, tarde", "Nº;Apellidos;Nombre"],
+        ["Nº;Alumno;Nota", ";Promedio;0"],
+        ["Student,ID,Tema 1", "Points Possible,,10"],
+        ["1. Resumen", "Título\tTema 3", "2. Participantes", "Nombre\tPrimera unión\tCorreo"],
+    ],
+    ids=" / ".join,
+)
+def test_a_list_with_only_its_header_is_told_that_it_has_no_names(tmp_path, lines):
+    with pytest.raises(InvalidRoster, match="cabecera, y debajo no hay ningún nombre: exporta"):
+        names_in(tmp_path, *lines)
+
+
+def test_a_list_with_only_its_titles_is_told_that_it_has_no_names(tmp_path):
+    with pytest.raises(InvalidRoster, match="no hay ningún nombre: escribe uno en cada línea"):
+        names_in(tmp_path, "Lista de clase", "Grupo A")
