@@ -235,3 +235,34 @@ def test_a_list_with_only_its_header_is_told_that_it_has_no_names(tmp_path, line
 def test_a_list_with_only_its_titles_is_told_that_it_has_no_names(tmp_path):
     with pytest.raises(InvalidRoster, match="no hay ningún nombre: escribe uno en cada línea"):
         names_in(tmp_path, "Lista de clase", "Grupo A")
+
+
+@pytest.mark.parametrize(
+    "header, row",
+    [
+        ("Nombre;Apellido;Nombre;Apellido", "Ana;Gil;Pedro;Ruiz"),
+        ("Nombre;Apellido;Nombre;Apellido", "Ana;Gil;Ana;Ruiz"),
+        ("Apellidos;Nombre;Correo;APELLIDOS;NOMBRE", "Gil;Ana;a@eco.com;Gil;Pedro"),
+        ("Nombre del alumno;Apellidos;Nombre", "Ana;Gil;Pedro"),
+        ("Nombre;Apellido;Nombre del tutor;Apellido", "Minh;Do;Pedro;Ruiz"),
+        ("Nombre;Nombre", "Ana Gil;Leo Paz"),
+        ("Alumno;Nota;Alumno;Nota", "Ana Gil;7;Leo Paz;8"),
+    ],
+)
+def test_two_people_under_repeated_labels_are_refused(tmp_path, header, row):
+    with pytest.raises(InvalidRoster, match=r"^La línea 2 .* dos columnas tituladas «\w+»: borra"):
+        names_in(tmp_path, header, row)
+
+
+@pytest.mark.parametrize(
+    "header, row",
+    [
+        ("Nombre;Nombre;Apellido;Apellido", "Ana;María;Gil;Mora"),
+        ("Apellido;Nombre;Apellido", "Gil;Ana María;Mora"),
+        ("Nombre;Apellido;Nombre;Apellido", "Ana María;Gil Mora;;"),
+        ("Nombre;Apellido;Nombre;Apellido", "Ana María;Gil Mora;ANA MARIA;GIL MORA"),
+        ("Alumno;Nombre;Apellido;Nombre;Apellido", "Ana María Gil Mora;Ana;Gil;Pedro;Ruiz"),
+    ],
+)
+def test_one_person_under_repeated_labels_is_read(tmp_path, header, row):
+    assert names_in(tmp_path, header, row) == ["Ana María Gil Mora"]
