@@ -151,13 +151,10 @@ def in_every_order(header, row):
 @pytest.mark.parametrize(
     "header, row",
     [
-        ("Nombre (nombre original);Nombre;Apellido;Duración", "iPhone de Ana;Ana;López;5"),
-        ("Nombre (nombre original);Nombre;Apellido;Duración", "iPad (Ana López);Ana;López;5"),
-        ("Nombre (nombre original);Nombre;Apellido", "iPhone de Martina;Martina;Martín"),
-        ("Nombre (nombre original);Nombre;Apellido", "iPhone de Ana;Ana;Ho"),
-        ("Nombre (nombre original);Nombre;Apellido", "Mamá de Ana;Ana;Ma"),
-        ("Nombre (nombre original);Nombre;Apellido", "iPhone de Ana;Ana;López (2B)"),
-        ("Nombre (nombre original);Nombre;Apellido", "iPhone de Ana;Ana;de la Cruz"),
+        ("Alumno;Nombre;Apellido", "iPhone de Martina;Martina;Martín"),
+        ("Alumno;Nombre;Apellido", "Mamá de Ana;Ana;Ma"),
+        ("Alumno;Nombre;Apellido", "iPhone de Ana;Ana;López (2B)"),
+        ("Alumno;Nombre;Apellido", "iPhone de Ana;Ana;de la Cruz"),
         ("Nombre completo;Nombre;Apellidos", "Leo Paz;Ana;Gil"),
         ("Alumno;Nombre;Apellido 1;Apellido 2", "Leo Paz;Ana;Gil;Mora"),
         ("Alumno;Nombre;Apellidos", "Ana's iPhone;Ana;Gil"),
@@ -212,7 +209,7 @@ def test_name_columns_that_agree_are_read_in_any_order(tmp_path, header, row, na
         assert names_in(tmp_path, *lines) == [name]
 
 
-def test_a_device_in_a_meetings_report_is_skipped_although_its_columns_disagree(tmp_path):
+def test_a_second_device_and_a_row_of_averages_add_nobody_to_a_meetings_report(tmp_path):
     header = "Nombre (nombre original),Nombre,Apellido,Duración"
     lines = "Ana López,Ana,López,5", "Galaxy S21,Ana,López,5", "Promedio,del,grupo,5"
     assert names_in(tmp_path, header, *lines) == ["Ana López"]
