@@ -249,6 +249,7 @@ def test_a_list_with_only_its_titles_is_told_that_it_has_no_names(tmp_path):
         ("Apellidos;Nombre;Correo;APELLIDOS;NOMBRE", "Gil;Ana;a@eco.com;Gil;Pedro"),
         ("Nombre del alumno;Apellidos;Nombre", "Ana;Gil;Pedro"),
         ("Nombre;Apellido;Nombre del tutor;Apellido", "Minh;Do;Pedro;Ruiz"),
+        ("Nombre del tutor;Apellido;Nombre;Apellido", "Pedro;Ruiz;Ana;Gil"),
         ("Nombre;Nombre", "Ana Gil;Leo Paz"),
         ("Alumno;Nota;Alumno;Nota", "Ana Gil;7;Leo Paz;8"),
     ],
