@@ -320,14 +320,14 @@ def test_odd_headers_and_properties_do_not_keep_a_failed_event_from_the_dlq(proj
 def test_a_wrong_password_or_vhost_ends_a_script_with_the_brokers_reason(project, kit, command):
     wrong_password = project.at(kit.url.replace("guest:guest", f"guest:{PASSWORD}"))
     assert "ACCESS_REFUSED" in wrong_password.last_words(command)
-    assert f"vhost {kit.vhost}-no not found" in project.at(f"{kit.url}-no").last_words(command)
+    assert f"vhost {kit.vhost}-no not found):" in project.at(f"{kit.url}-no").last_words(command)
 
 
 @pytest.mark.parametrize("command", [EMAIL, publisher(1), publisher(3)])
 def test_an_exchange_of_another_type_ends_a_script_with_the_brokers_reason(project, kit, command):
     with kit.channel() as channel:
         channel.exchange_declare("user_events", "topic", durable=True)
-    assert "inequivalent arg 'type'" in project.last_words(command)
+    assert "received 'fanout' but current is 'topic'" in project.last_words(command)
 
 
 def test_an_address_that_cannot_be_read_is_not_shown(project):
