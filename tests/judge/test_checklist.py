@@ -40,7 +40,11 @@ RETRY = "        rabbit.retry("
 WAY_BACK = '"x-dead-letter-routing-key": queue}'
 # name -> (the cells that are no «sí», words of a reason, the file, its old and its new text)
 MISTAKES = {
-    "a direct exchange": ({"fanout": NO}, "otro tipo", SHARED, '"fanout"', '"direct"'),
+    "an undeclared exchange": (
+        {"fanout": NO},
+        "no declara",
+        *(PUBLISHER, "rabbit.declare_exchange(channel)", "pass"),
+    ),
     "one queue for two": (
         {"demo": NO, "durables": UNCHECKED},
         "se reparten",
@@ -131,6 +135,15 @@ def test_a_mistake_of_one_line_changes_only_its_own_cells(kit, project, mistake)
     edit(project / file, old, new)
     row = checked(kit.url, project)
     assert failing(row) == cells and words in row.as_json()["motivos"], row
+
+
+@pytest.mark.slow
+@pytest.mark.any_broker
+def test_an_exchange_of_another_type_is_a_no_and_so_is_its_demo(kit, project):
+    edit(project / SHARED, '"fanout"', '"direct"')
+    row = checked(kit.url, project)
+    assert row.cells["fanout"].mark == row.cells["demo"].mark == NO
+    assert "otro tipo" in row.cells["fanout"].reason
 
 
 @pytest.mark.slow
