@@ -134,7 +134,7 @@ def test_a_mistake_of_one_line_changes_only_its_own_cells(kit, project, mistake)
     cells, words, file, old, new = MISTAKES[mistake]
     edit(project / file, old, new)
     row = checked(kit.url, project)
-    assert failing(row) == cells and words in row.as_json()["motivos"], row
+    assert failing(row) == cells and words in row.as_json()["motivos"], row.list_reasons()
 
 
 @pytest.mark.slow
@@ -193,7 +193,7 @@ def test_a_project_that_copies_on_another_connection_and_rejects_is_ticked_too(
     write(tmp_path / "leo", files)
     of_what_it_lacks = {"archivos": NO, "durables": NO, "nivel 3": NO, "reenvío": UNCHECKED}
     row = checked(kit.url, tmp_path / "leo")
-    assert failing(row) == of_what_it_lacks | cells, row
+    assert failing(row) == of_what_it_lacks | cells, row.list_reasons()
 
 
 @pytest.mark.slow

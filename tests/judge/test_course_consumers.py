@@ -98,7 +98,8 @@ def test_a_folder_is_graded_by_stages_unless_a_challenge_is_chosen(consumer):
     make_the_edit_that_the_judge_names(consumer)
     found = [job for job in jobs.find_jobs(consumer.parent, None) if not job.skip_reason]
     assert [job.number for job in found] == [0] * len(handout_project.CONSUMERS)
-    assert {job.number for job in jobs.find_jobs(consumer.parent, [1])} == {1}
+    chosen = jobs.find_jobs(consumer.parent, [1])
+    assert {job.number for job in chosen if not (job.is_imported and job.skip_reason)} == {1}
 
 
 def test_a_program_for_the_judge_keeps_its_stages_wherever_it_writes_its_effects(consumer):

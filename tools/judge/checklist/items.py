@@ -125,7 +125,7 @@ def check_acks(
             yield _has_not(own[-1].run, "recibe eventos, y no da el ack de ninguno")
     failing = simulator.events if simulator else []
     if not any(_has_got(run, event) for run in consumers for event in failing):
-        yield Cell(UNCHECKED, "ningún consumidor recibió un fallo simulado, que muestra su orden")
+        yield Cell(UNCHECKED, "sin un evento que falle, no se ve si el ack va después de su copia")
 
 
 def check_durable(
