@@ -57,6 +57,7 @@ def test_the_halves_replace_a_shown_name_that_lacks_them(read: Read, row: str, n
         "Ana Gil;Ana;G",
         "Ana Gil;Ana;NA",
         "Ana Gil;-;-",
+        "Francisco Gil;Paco;-",
     ],
 )
 def test_a_shown_name_that_agrees_with_its_halves_stays(read: Read, row: str) -> None:
@@ -83,6 +84,8 @@ def test_a_device_is_no_student_under_any_header_of_a_report(read: Read, header:
         (["iPad;Ana;Gil;casa@eco.com", "iPad;Leo;Gil;casa@eco.com"], ["Ana Gil", "Leo Gil"]),
         (["Eva;Eva;Gil", "Eva;Eva;Mora"], ["Eva Gil", "Eva Mora"]),
         (["Ana Gil Mora;Ana;Gil", "Ana Gil Paz;Ana;Gil"], ["Ana Gil Mora", "Ana Gil Paz"]),
+        (["Pepe Gil Mora;José;Gil", "Chema Gil Paz;José;Gil"], ["José Gil"] * 2),
+        (["José Gil Mora;José;Gil", "Pepe Gil Paz;José;Gil"], ["José Gil Mora", "José Gil"]),
         (["Ana Gil;Ana;Gil", "Ana Gil;Ana;Gil Paz"], ["Ana Gil", "Ana Gil"]),
         (["Ana Gil;Ana;Gil", "iPad;Ana;Gil;a@eco.com", "iPad;Ana;Gil;b@eco.com"], ["Ana Gil"] * 2),
     ],
@@ -99,3 +102,12 @@ def test_a_students_second_device_is_left_out_and_named(
     rows = "Galaxy S21;Ana;Gil", "iPad;Leo;Paz", "Ana Gil Mora;Ana;Gil"
     assert read(*rows) == ["Leo Paz", "Ana Gil Mora"]
     assert "Galaxy S21;Ana;Gil», está repetida (mira la línea 4)" in capsys.readouterr().out
+
+
+@pytest.mark.parametrize("label", ["Autorización de salida", "Duración del contrato"])
+def test_a_schools_list_with_a_word_of_a_report_keeps_its_full_names(
+    read: Read, label: str
+) -> None:
+    names = ["María Fernanda López Ruiz", "Luisa Fernanda López Paz"]
+    rows = (f"{name};Fernanda;López" for name in names)
+    assert read(*rows, header=f"{label};Nombre completo;Nombre;Apellido") == names
