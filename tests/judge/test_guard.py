@@ -73,6 +73,7 @@ def assert_led(run, files, port):
         WITH_ASYNCIO,
         WITH_ASYNCIO.replace("127.0.0.1", "localhost"),
         WITH_ASYNCIO.replace("asyncio.run", "import uvloop; uvloop.run"),
+        WITH_ASYNCIO.replace("asyncio.run", "from uvloop.loop import Loop; asyncio.run"),
         f"import winloop; winloop.install(); {WITH_ASYNCIO}",
         "import asyncio, uvloop; asyncio.set_event_loop_policy(uvloop.EventLoopPolicy());"
         + WITH_ASYNCIO,
@@ -86,6 +87,7 @@ def assert_led(run, files, port):
 @pytest.mark.windows(reason="asyncio connects in another way there")
 def test_a_program_and_its_children_reach_the_judge_and_not_the_teacher(run, teachers_port, text):
     files = {"ana.py": text, "hijo.py": CONNECT, "sitecustomize.py": "", ".env": "PYTHONPATH=."}
+    files["uvloop/__init__.py"] = "raise SystemExit('the uvloop of the hand-in')"
     assert_led(run, files, teachers_port)
 
 

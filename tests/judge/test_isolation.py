@@ -125,6 +125,7 @@ def test_any_other_module_of_the_students_wins_over_the_kits(run, module):
 def test_node_finds_the_packages_above_its_program(tmp_path, place):
     program = "entregas/ana/src/ana.js"
     write(tmp_path, {program: "require('p')", f"{place}/node_modules/p.js": "console.log(7)"})
+    write(tmp_path, {"entregas/ana/node_modules/otro.js": ""})
     assert run_in_copy(tmp_path / program, tmp_path, tmp_path / "entregas/ana")[2] == "7"
 
 

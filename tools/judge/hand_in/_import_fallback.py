@@ -1,4 +1,4 @@
-"""Find the modules that a hand-in's Python finds nowhere else. Standard library only.
+"""Find the modules that the judge gives to a hand-in's Python. Standard library only.
 
 isolation.py copies this file into that Python, which calls install() when it starts. On sys.path,
 the kit's packages would win over a student's that has no __init__.py.
@@ -7,6 +7,7 @@ the kit's packages would win over a student's that has no __init__.py.
 import os
 import sys
 from importlib.machinery import ModuleSpec, PathFinder
+from importlib.util import spec_from_file_location
 
 # Python looks for these by itself, and goes on without them.
 NEVER_FOUND = {*sys.stdlib_module_names, "sitecustomize", "usercustomize"}
@@ -31,5 +32,16 @@ class FallbackFinder:
         return next(filter(None, (PathFinder.find_spec(name, [each]) for each in folders)), None)
 
 
+class PlainLoopFinder:
+    """Comes first, so that it also replaces a uvloop in the hand-in's own folder."""
+
+    def find_spec(self, name: str, path: object = None, target: object = None) -> ModuleSpec | None:
+        if name.partition(".")[0] not in ("uvloop", "winloop"):
+            return None
+        file = os.path.join(os.path.dirname(__file__), "_judge_loop.py")
+        return spec_from_file_location(name, file, submodule_search_locations=[])
+
+
 def install(folders: list[str], kit: str) -> None:
+    sys.meta_path.insert(0, PlainLoopFinder())
     sys.meta_path.append(FallbackFinder(folders, kit))

@@ -1,7 +1,7 @@
 """What a hand-in gets for uvloop and winloop: asyncio's own loop. Standard library only.
 
 Those packages connect in C, where the guard sees nothing. isolation.py copies this file into the
-hand-in's Python under both names.
+hand-in's Python, where _import_fallback.py finds it under both names.
 """
 
 import asyncio

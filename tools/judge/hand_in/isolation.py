@@ -148,8 +148,7 @@ class IsolatedCopy:
         packages = Path(sysconfig.get_path("purelib", "venv", {"base": str(home)}))
         shutil.copyfile(_connection_guard.__file__, packages / "_judge_guard.py")
         shutil.copyfile(_import_fallback.__file__, packages / "_judge_imports.py")
-        for name in "uvloop.py", "winloop.py":
-            shutil.copyfile(Path(__file__).with_name("_plain_loop.py"), packages / name)
+        shutil.copyfile(Path(__file__).with_name("_plain_loop.py"), packages / "_judge_loop.py")
         installed = [*map(os.path.realpath, (*site.getsitepackages(), site.getusersitepackages()))]
         sites = [path for path in map(os.path.realpath, sys.path) if path in installed]
         folders = [str(self._copy_of(folder)) for folder in self._launch.folders]
@@ -167,7 +166,7 @@ class IsolatedCopy:
         """Link each node_modules above the program, and the nearest one above the hand-in."""
         root = self._launch.root
         places = {folder: self._copy_of(folder) for folder in self._launch.folders}
-        if outer := working_copy.find_node_modules(root / self._launch.file.name):
+        if outer := working_copy.find_node_modules(root.parent / self._launch.file.name):
             places.setdefault(outer.parent, self._work)
         for folder, place in places.items():
             if (modules := folder / "node_modules").is_dir():

@@ -20,7 +20,7 @@ ARCHIVE_SUFFIXES = ".zip", ".rar", ".7z", ".gz"
 NOT_PROGRAMS = {
     (".ipynb",): "es un cuaderno: descárgalo como archivo .py",
     ARCHIVE_SUFFIXES: "es un archivo comprimido: extrae el programa",
-    (".pdf", ".doc", ".docx", ".odt", ".rtf", ".png", ".jpg"): DOCUMENT_MESSAGE,
+    (".pdf", ".doc", ".docx", ".odt", ".rtf", ".pptx", ".mp4", ".png", ".jpg"): DOCUMENT_MESSAGE,
 }
 KNOWN_ERRORS = {
     "EOFError: EOF when reading a line": "el programa pregunta algo con input(), y aquí nadie"
