@@ -382,6 +382,18 @@ def test_a_consumer_that_fails_at_its_start_keeps_its_row_if_its_test_imports_it
     assert "«Error: falta un ajuste»" in table[f"{folder}avisos.py"]["frase"]
 
 
+def test_a_consumer_keeps_its_row_beside_a_test_that_gets_one(table_of):
+    consumer = f'{CONNECTION}def consume(): pass\nif __name__ == "__main__": print("Falta algo")'
+    test = "import avisos\navisos.consume()\nprint('OK')"
+    table = table_of({"ana/avisos.py": consumer, "ana/test_avisos.py": test})
+    assert "«Falta algo»" in table["ana/avisos.py"]["frase"]
+
+
+def test_a_script_of_the_courses_project_that_cannot_be_graded_points_to_the_checklist(tmp_path):
+    write(tmp_path, {"ana/analytics_consumer.py": 'consume(event["data"])'})
+    assert "--checklist" in found(tmp_path, {})["ana/analytics_consumer.py"].skip_reason
+
+
 def test_a_notebook_or_a_document_with_a_challenges_name_has_its_own_row(table_of):
     names = "reto1_eva.ipynb", "reto1_teo.pdf", "reto1.png", "reto1.json", "reto1.db", "informe.pdf"
     table = table_of({f"grupo/{name}": "" for name in names})

@@ -33,8 +33,8 @@ from tools.judge.vhost.sandbox import QUEUE, DisposableBroker
 PUBLISHER_REASON = "publica y no consume, así que no se califica como consumidor"
 READER_REASON = "lee mensajes fallidos, y el juez solo califica consumidores de user_events"
 RECONNECTION_UNTRIED = (
-    "el juez no probó si reconecta cuando se corta la conexión, porque lo hace al pasar la última"
-    " etapa"
+    "el juez no probó si reconecta cuando se corta la conexión, porque solo lo prueba con quien"
+    " pasa la última etapa"
 )
 MAX_NAMED = 5  # of the files that did not fit into the copy
 

@@ -35,6 +35,7 @@ OTHER_LANGUAGE_REASON = "no es un programa de Python, Node o Java: califícalo s
 NO_CHALLENGE_REASON = (
     "su nombre no dice qué reto es: llámalo reto1_… o elige el reto con --challenge"
 )
+PROJECT_REASON = "es un script del proyecto del curso: comprueba su carpeta con --checklist"
 CLOSED_FOLDER_REASON = (
     "es un enlace, o una carpeta que no se puede leer: pon en su lugar una copia de la entrega"
 )
@@ -204,7 +205,9 @@ class _JobFinder:
         if course is None:
             is_for_judge = any(source.is_for_judge for source in sources)
             course = not is_for_judge or source_code.is_workshop_consumer(job.file)
-        return job._replace(course=True) if course else _skip(job, NO_CHALLENGE_REASON)
+        if course:
+            return job._replace(course=True)
+        return _skip(job, PROJECT_REASON if job.file.name in SCRIPTS else NO_CHALLENGE_REASON)
 
 
 def _skip(job: GradingJob, reason: str) -> GradingJob:

@@ -23,10 +23,16 @@ class RowChooser:
 
     def __init__(self, jobs: list[GradingJob]) -> None:
         self._may_be_graded = {job.file for job in jobs if not job.skip_reason}
+        self._put_to_the_test: set[Path] = set()
 
     def choose(self, job: GradingJob, result: ChallengeResult) -> Place:
-        job = job._replace(importers=job.importers & self._may_be_graded)
+        # The test of a consumer may get a row, and does not stand for the consumer.
+        is_consumer = _may_be_consumer(job._replace(importers=frozenset()), result)
+        graded = self._put_to_the_test if is_consumer else self._may_be_graded
+        job = job._replace(importers=job.importers & graded)
         place = _choose_row(job, result)
+        if _was_put_to_the_test(job, result):
+            self._put_to_the_test.add(job.file)
         if place != "own":
             self._may_be_graded.discard(job.file)
         return "own" if place == "shared" and not job.shared_row else place
