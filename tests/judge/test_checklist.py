@@ -37,6 +37,8 @@ from tools.judge.checklist.projects import (
 SOLUTION = ROOT / "soluciones" / "proyecto"
 SHARED = "rabbit.py"
 RETRY = "        rabbit.retry("
+ACK = "channel.basic_ack(method.delivery_tag)"
+REJECT = "channel.basic_reject(method.delivery_tag, requeue=False)"
 WAY_BACK = '"x-dead-letter-routing-key": queue}'
 # name -> (the cells that are no «sí», words of a reason, the file, its old and its new text)
 MISTAKES = {
@@ -60,8 +62,25 @@ MISTAKES = {
     "ack before copy": (
         {"ack": NO},
         "antes de publicar",
-        *(ANALYTICS, RETRY, f"        channel.basic_ack(method.delivery_tag); return{RETRY[7:]}"),
+        *(ANALYTICS, RETRY, f"        {ACK}; return{RETRY[7:]}"),
     ),
+    "no ack": ({"ack": NO}, "no dio su ack", LOYALTY, ACK, "pass"),
+    "no ack after a copy": (
+        {"ack": NO},
+        "copia un evento fallido",
+        *(ANALYTICS, RETRY, f"        return{RETRY[7:]}"),
+    ),
+    "one consumer crashes": (
+        dict.fromkeys(("ack", "reintentos", "DLQ"), UNCHECKED),
+        f"{LOYALTY} terminó con un error",
+        *(LOYALTY, RETRY, "        raise; print("),
+    ),
+    "one consumer gives up": (
+        {"reintentos": NO},
+        f"{LOYALTY} no reintenta",
+        *(LOYALTY, RETRY, f"        return {REJECT}; print("),
+    ),
+    "milliseconds": ({}, "en milisegundos", SHARED, "delay_s * 1000", "delay_s"),
     "a transient queue": (
         {"durables": NO},
         "no es durable",
@@ -158,7 +177,7 @@ def test_a_missing_file_is_a_no_and_a_missing_package_is_not(kit, project, teach
     row = checked(kit.url, project)
     assert failing(row) == {"archivos": NO, "durables": NO, "DLQ": UNCHECKED}
     reasons = row.as_json()["motivos"]
-    for words in f"falta {SETUP}", "paquete_que_falta", f"scripts/{SIMULATOR}", "dirección fija":
+    for words in f"falta {SETUP}", "paquete_que_falta", f"scripts: {SIMULATOR}", "dirección fija":
         assert words in reasons
     assert "luna-7" not in reasons
 
@@ -222,6 +241,7 @@ def test_without_the_judges_broker_nothing_is_marked(project):
     [
         ([PUBLISHER, f"scripts/{SIMULATOR}", "docs/informe.md"], ["."]),
         ([PUBLISHER, f"antes/{PUBLISHER}", f"copia/{PUBLISHER}"], ["."]),
+        ([f"publicar/{PUBLISHER}", f"consumir/{EMAIL}", "mq.py"], ["."]),
         ([f"ana/{PUBLISHER}"], ["ana"]),
         ([SETUP, f"ana/{EMAIL}", f"leo/src/{EMAIL}"], ["ana", "leo"]),
         (["ana/a.py", "leo.zip", "notas.txt", "__MACOSX/a", ".git/a"], ["ana", "leo.zip"]),
@@ -236,6 +256,16 @@ def test_the_topmost_script_counts_and_never_that_of_the_kits_solution(tmp_path)
     names = "kit.py", EMAIL, f"viejo/{EMAIL}", f"soluciones/proyecto/{SETUP}", f"tests/{READER}"
     write(tmp_path, dict.fromkeys(names, ""))
     assert projects.find_scripts(tmp_path) == {EMAIL: tmp_path / EMAIL}
+
+
+def test_in_a_copy_of_the_kit_a_students_own_script_counts_before_the_kits(tmp_path):
+    write(tmp_path, {"kit.py": "", f"mio/{EMAIL}": ""})
+    for name in EMAIL, SETUP:
+        shutil.copy(ROOT / name, tmp_path)
+    assert [*projects.find_scripts(tmp_path).values()] == [
+        tmp_path / "mio" / EMAIL,
+        tmp_path / SETUP,
+    ]
 
 
 # ---------------------------------------------------------------- the command

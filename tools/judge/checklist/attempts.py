@@ -36,6 +36,10 @@ class Attempt:
     def is_retried(self) -> bool:
         return bool(self.move and self.delivery.queue in self.move.queues)
 
+    @property
+    def is_awaited(self) -> bool:
+        return self.is_retried and not self.has_returned
+
     def list_history(self) -> list[Attempt]:
         """Return the attempts of its event, from the first to this one."""
         history = [self]
@@ -46,6 +50,23 @@ class Attempt:
 
 def list_attempts(consumers: Iterable[Run], declared: DeclarationTracker) -> list[Attempt]:
     return [attempt for run in consumers for attempt in _Follower(run, declared).attempts]
+
+
+def list_failing(attempts: list[Attempt], simulator: Run | None) -> list[Attempt]:
+    """Return the attempts of the simulator's events."""
+    bodies = {each.message.body for each in simulator.events} if simulator else set()
+    return [each for each in attempts if each.list_history()[0].delivery.message.body in bodies]
+
+
+def list_held(attempts: list[Attempt]) -> list[Attempt]:
+    """Return those without an answer, except where the consumer has connected again since."""
+    connections = {each.run: each.delivery.connection for each in attempts}
+    return [
+        each
+        for each in attempts
+        if each.delivery.manual_ack and not each.settled
+        if each.delivery.connection == connections[each.run]
+    ]
 
 
 class _Follower:
@@ -69,7 +90,7 @@ class _Follower:
         """Several events may have one body, so the headers of the retry count too."""
         arrived = delivery.message
         for attempt in self.attempts:
-            if (move := attempt.move) and attempt.is_retried and not attempt.has_returned:
+            if (move := attempt.move) and attempt.is_awaited:
                 is_same = move.message.body == arrived.body and (
                     _own_headers(move.message) == _own_headers(arrived)
                 )

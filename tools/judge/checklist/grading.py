@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from tools.judge.checklist import items, projects
-from tools.judge.checklist.attempts import Attempt, list_attempts
+from tools.judge.checklist.attempts import Attempt, list_attempts, list_failing
 from tools.judge.checklist.items import NO, UNCHECKED, YES, Cell, Findings
 from tools.judge.checklist.projects import (
     ANALYTICS,
@@ -81,26 +81,26 @@ class _Project:
         self._scripts = scripts
         self._on_step = on_step
         self._row = Row(folder.name, remarks=[*projects.list_remarks(folder, scripts)])
-        self._must_declare: list[Run] = []  # the scripts of the README's first demo
-        # These two are of both demos.
-        self._runs: list[Run] = []
-        self._attempts: list[Attempt] = []
 
     def check(self) -> Row:
         self._tick("archivos", projects.SCRIPTS, lambda: iter(()))
+        fixed: dict[str, dict[str, None]] = {}  # the scripts of each warning of a fixed address
         for play in self._play_publishing, self._play_retries:
             with self._new_demo() as demo:
                 play(demo)
                 demo.require_broker()
-                addresses = filter(None, (run.guard.warn_of_fixed_address() for run in demo.runs))
-                self._row.remarks += addresses
+                for run in demo.runs:
+                    if warning := run.guard.warn_of_fixed_address():
+                        fixed.setdefault(warning, {})[run.name] = None
+        for warning, names in fixed.items():
+            self._row.remarks.append(f"en {projects.name_scripts(names)}, {warning}")
         return self._row
 
     def _tick(self, item: str, needed: Collection[str], check: Callable[[], Findings]) -> None:
-        if missing := [name for name in needed if name not in self._scripts]:
-            self._row.cells[item] = Cell(NO, f"falta {', '.join(missing)}")
-        else:
-            self._row.cells[item] = items.mark(check())
+        """Call it while the scripts of the check still run. Both demos may add to a cell."""
+        missing = [name for name in needed if name not in self._scripts]
+        findings = [Cell(NO, f"falta {', '.join(missing)}")] if missing else check()
+        self._row.cells[item] = items.mark([self._row.cells.get(item, Cell(YES)), *findings])
 
     @property
     def _consumers(self) -> list[str]:
@@ -128,9 +128,14 @@ class _Project:
         self._tick("nivel 2", [PUBLISHER], lambda: items.check_persistent(levels[2]))
         self._tick("nivel 3", [PUBLISHER], lambda: items.check_confirmed(levels[3]))
         self._tick("reenvío", [PUBLISHER], lambda: items.check_sent_again(levels[3], was_cut))
-        self._runs += demo.runs
-        self._attempts += list_attempts(consumers.values(), demo.sandbox.declared)
-        self._must_declare = [*consumers.values(), *[*levels.values()][:1]]
+        some = self._consumers
+        self._tick(
+            "fanout",
+            (PUBLISHER, *some),
+            lambda: items.check_fanout(demo.runs, [*consumers.values(), levels[1]]),
+        )
+        attempts = list_attempts(consumers.values(), demo.sandbox.declared)
+        self._tick("ack", some, lambda: items.check_acks(consumers.values(), attempts))
 
     def _play_retries(self, demo: Demo) -> None:
         self._on_step("la demo de reintentos: un evento espera a los consumidores")
@@ -151,18 +156,13 @@ class _Project:
         attempts = _wait_for_retries(demo, workers)
         if READER in ran:
             ran[READER] = _wait_for_reader(demo, ran[READER], attempts)
-        self._runs += demo.runs
 
         some = self._consumers
-        self._tick(
-            "fanout", (PUBLISHER, *some), lambda: items.check_fanout(self._must_declare, self._runs)
-        )
-        every_consumer = [run for run in self._runs if run.name in consumers]
-        self._tick(
-            "ack",
-            some,
-            lambda: items.check_acks(every_consumer, self._attempts + attempts, ran.get(SIMULATOR)),
-        )
+        failing = list_failing(attempts, ran.get(SIMULATOR))
+        healthy = [each for each in attempts if each not in failing]
+        self._tick("fanout", (), lambda: items.check_fanout(demo.runs))
+        self._tick("ack", (), lambda: items.check_acks(workers, healthy))
+        self._tick("ack", (), lambda: items.check_acks_of_failures(workers, failing))
         self._tick(
             "durables",
             (SETUP, PUBLISHER, *some),
@@ -182,6 +182,8 @@ class _Project:
             (SIMULATOR, READER, *some),
             lambda: items.check_dead_letters(ran[SIMULATOR], workers, attempts, ran[READER]),
         )
+        if 0 < max((each.move.delay_s for each in attempts if each.move), default=0) < 1:
+            self._row.remarks.append("ningún reintento espera 1 s: un TTL se da en milisegundos")
 
 
 def _run_and_cut_confirm(publisher: Run) -> bool:

@@ -3,20 +3,22 @@
 «no» is only for a missing file, or for what the judge has seen go wrong.
 """
 
+import time
 from collections.abc import Collection, Iterable, Iterator
 from typing import NamedTuple
 
 from pika.spec import Exchange, Queue
 
 from common.exchange import DEAD_LETTER_QUEUE, EXCHANGE
-from tools.judge.checklist.attempts import Attempt
-from tools.judge.checklist.runs import Run, route
+from tools.judge.checklist.attempts import Attempt, list_failing, list_held
+from tools.judge.checklist.runs import WORK_S, Run, route
 from tools.trace.topology import Topology
 from tools.wire.events import ConsumerStarted, Delivered, Published
 
 YES, NO, UNCHECKED = "sí", "no", "sin comprobar"
 MIN_DELAY_S = 0.5  # A retry that comes sooner has not waited.
 MAX_ATTEMPTS = 20  # With more, the event is taken to go round for ever.
+UNFINISHED = "no había acabado con un evento que falla"
 
 
 class Cell(NamedTuple):
@@ -28,8 +30,8 @@ type Findings = Iterator[Cell]
 
 
 def mark(findings: Iterable[Cell]) -> Cell:
-    """Return the first «no», or else the first doubt, or else «sí»."""
-    return min(findings, key=lambda cell: cell.mark != NO, default=Cell(YES))
+    """Return the first «no», or else the first doubt, or else the first «sí»."""
+    return min(findings, key=lambda cell: (NO, UNCHECKED, YES).index(cell.mark))
 
 
 def _has_not(run: Run, what: str) -> Cell:
@@ -52,8 +54,8 @@ def _has_got(consumer: Run, event: Published) -> bool:
 # ---------------------------------------------------------------- publishing
 
 
-def check_fanout(must_declare: Collection[Run], others: Collection[Run]) -> Findings:
-    for run in (*must_declare, *others):
+def check_fanout(runs: Collection[Run], must_declare: Collection[Run] = ()) -> Findings:
+    for run in runs:
         types = {str(each.type) for each in run.saw(Exchange.Declare) if each.exchange == EXCHANGE}
         if types - {"fanout"} or (types and run.copy.warn_of_exchange_type()):
             yield Cell(NO, f"{run.name} declara {EXCHANGE} con otro tipo que fanout")
@@ -108,24 +110,37 @@ def check_sent_again(publisher: Run, was_cut: bool) -> Findings:
 # ---------------------------------------------------------------- consuming
 
 
-def check_acks(
-    consumers: Collection[Run], attempts: list[Attempt], simulator: Run | None
-) -> Findings:
-    """The same script may be among the consumers twice, once for each demo."""
+def check_acks(consumers: Collection[Run], healthy: list[Attempt]) -> Findings:
+    """`healthy` are the attempts of events that nobody has asked to fail."""
     for run in consumers:
-        own = [each for each in attempts if each.run.name == run.name]
         taken = (each for each in run.traffic if isinstance(each, ConsumerStarted | Delivered))
         if not all(each.manual_ack for each in taken):
             yield Cell(NO, f"{run.name} consume con auto_ack")
-        elif any(each.is_acked_before_copy for each in own):
-            yield Cell(NO, f"{run.name} da el ack de un evento fallido antes de publicar su copia")
-        elif not own:
-            yield _cannot_tell(run, "no recibió ningún evento")
-        elif not any(each.settled for each in own):
-            yield _has_not(own[-1].run, "recibe eventos, y no da el ack de ninguno")
-    failing = simulator.events if simulator else []
-    if not any(_has_got(run, event) for run in consumers for event in failing):
+    yield from _check_order_of_acks(healthy)
+    for attempt in list_held(healthy):
+        if time.time() - attempt.delivery.at > WORK_S:
+            yield _has_not(attempt.run, f"recibió un evento, y no dio su ack en {WORK_S} s")
+
+
+def check_acks_of_failures(consumers: Collection[Run], failing: list[Attempt]) -> Findings:
+    if not failing:
+        yield from (Cell(UNCHECKED, doubt) for run in consumers if (doubt := run.explain_doubt()))
         yield Cell(UNCHECKED, "sin un evento que falle, no se ve si el ack va después de su copia")
+    yield from _check_order_of_acks(failing)
+    for attempt in list_held(failing):
+        later = failing[failing.index(attempt) + 1 :]
+        if attempt.move and any(each.move for each in later if each.run is attempt.run):
+            yield Cell(NO, f"{attempt.run.name} copia un evento fallido, y no da su ack")
+        elif not any(each.settled for each in failing if each.run is attempt.run):
+            yield _cannot_tell(attempt.run, UNFINISHED)
+    for run in consumers:
+        if not run.saw(Delivered):
+            yield _cannot_tell(run, "no recibió ningún evento")
+
+
+def _check_order_of_acks(attempts: list[Attempt]) -> Findings:
+    for name in (each.run.name for each in attempts if each.is_acked_before_copy):
+        yield Cell(NO, f"{name} da el ack de un evento fallido antes de publicar su copia")
 
 
 def check_durable(
@@ -165,21 +180,23 @@ def check_durable(
 def check_retries(
     simulator: Run, consumers: Collection[Run], attempts: list[Attempt], subscribed: set[str]
 ) -> Findings:
+    """A consumer that retries does not make up for one that gives up."""
     if not simulator.events:
         yield _has_not(simulator, "no publicó nada")
         return
     for attempt in attempts:
         yield from _check_retry(attempt, subscribed - {DEAD_LETTER_QUEUE})
-    if any(len(attempt.list_history()) > 2 for attempt in attempts):
-        return
-    given_up = [each for each in attempts if each.move and not each.is_retried]
-    if doubts := [*_explain_unfinished(consumers, attempts)]:
-        yield from doubts
-    elif given_up:
-        last = max(given_up, key=lambda each: bool(each.previous))
-        how_often = "solo reintenta una vez" if last.previous else "no reintenta"
-        yield Cell(NO, f"{last.run.name} {how_often} el evento que falla")
-    else:
+    failing = list_failing(attempts, simulator)
+    retried_twice = {each.delivery.queue for each in attempts if len(each.list_history()) > 2}
+    unfinished = {each.delivery.queue for each in attempts if each.is_awaited}
+    for attempt in failing[::-1]:
+        is_given_up = attempt.move and not attempt.is_retried
+        if is_given_up and attempt.delivery.queue not in retried_twice | unfinished:
+            how_often = "solo reintenta una vez" if attempt.previous else "no reintenta"
+            yield Cell(NO, f"{attempt.run.name} {how_often} el evento que falla")
+    yield from _explain_held(failing)
+    if not retried_twice:
+        yield from _explain_unfinished(consumers, attempts)
         yield Cell(UNCHECKED, "ningún evento se reintentó dos veces: o dejó de fallar, o se tira")
 
 
@@ -214,11 +231,12 @@ def check_dead_letters(
         if move and not (attempt.is_retried or DEAD_LETTER_QUEUE in move.queues):
             end = f"acaba en {', '.join(sorted(move.queues))}" if move.queues else "se pierde"
             yield Cell(NO, f"el evento que falla en {name} {end}")
-    if has_read_a_failure(reader, attempts):
-        return
     if looping := find_looping(attempts):
         yield Cell(NO, f"el evento que falla vuelve a {looping.run.name} sin fin")
-    elif any(each.move and DEAD_LETTER_QUEUE in each.move.queues for each in attempts):
+    yield from _explain_held(list_failing(attempts, simulator))
+    if has_read_a_failure(reader, attempts):
+        return
+    if any(each.move and DEAD_LETTER_QUEUE in each.move.queues for each in attempts):
         asks = DEAD_LETTER_QUEUE in reader.queues and not reader.refusal
         yield (_cannot_tell if asks else _has_not)(reader, f"no recibe lo de {DEAD_LETTER_QUEUE}")
     else:
@@ -242,6 +260,10 @@ def _explain_unfinished(consumers: Collection[Run], attempts: list[Attempt]) -> 
         if run.explain_doubt() or not run.saw(Delivered):
             yield _cannot_tell(run, "no recibió ningún evento")
     for attempt in attempts:
-        is_held = attempt.delivery.manual_ack and not attempt.settled
-        if is_held or (attempt.is_retried and not attempt.has_returned):
-            yield Cell(UNCHECKED, f"{attempt.run.name} no había acabado con un evento a tiempo")
+        if attempt.is_awaited:
+            yield Cell(UNCHECKED, f"el reintento de {attempt.run.name} aún no había vuelto")
+
+
+def _explain_held(failing: list[Attempt]) -> Findings:
+    """The consumer has crashed with such an event, or is still working on it."""
+    return (_cannot_tell(each.run, UNFINISHED) for each in list_held(failing) if not each.move)

@@ -1,7 +1,7 @@
 """Find the projects in a folder, and the scripts of the README's demos in each."""
 
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from pathlib import Path
 
 from terminal.config import ROOT
@@ -22,11 +22,12 @@ ORIGINALS = {"del kit": ROOT, "de la solución": ROOT / jobs.SOLUTIONS / "proyec
 def find_projects(top: Path) -> list[Path]:
     """Return `top` if it is a project. Otherwise return its folders, links and archives.
 
-    A class's folder may hold a stray script, but then its students have the other ones."""
+    A project may divide its scripts among folders, whereas two students have the same ones."""
     entries = jobs.list_entries(top)
     own = {entry.name.lower() for entry in entries}.intersection(SCRIPTS)
-    below = Counter(name for entry in entries for name in find_scripts(entry).keys() - own)
-    if own and max(below.values(), default=0) < 2:
+    parts = [names for entry in entries if (names := find_scripts(entry).keys() - own)]
+    below = Counter(name for names in parts for name in names)
+    if (own or parts[1:]) and max(below.values(), default=0) < 2:
         return [top]
     return [
         entry
@@ -37,11 +38,19 @@ def find_projects(top: Path) -> list[Path]:
 
 
 def find_scripts(folder: Path) -> dict[str, Path]:
-    """Return the project's scripts by name. Of two namesakes, the one nearer the top counts."""
+    """Return the project's scripts by name.
+
+    Of two namesakes, the one that is not the kit's counts, and else the one nearer the top."""
     files = jobs.walk(folder) if jobs.can_enter(folder) else ()
-    deepest_first = sorted(files, key=lambda file: (len(file.parts), file), reverse=True)
-    found = {file.name.lower(): file for file in deepest_first if file.is_file()}
+    scripts = [file for file in files if file.name.lower() in SCRIPTS and file.is_file()]
+    scripts.sort(key=lambda file: (_is_copy(file, ROOT), len(file.parts), file), reverse=True)
+    found = {file.name.lower(): file for file in scripts}
     return {name: found[name] for name in SCRIPTS if name in found}
+
+
+def _is_copy(script: Path, originals: Path) -> bool:
+    original = originals / script.name.lower()
+    return original.is_file() and jobs.hash_source(script) == jobs.hash_source(original)
 
 
 def explain_no_scripts(folder: Path) -> str:
@@ -55,14 +64,12 @@ def explain_no_scripts(folder: Path) -> str:
 def list_remarks(folder: Path, scripts: dict[str, Path]) -> Iterator[str]:
     """Yield what a teacher should know of the files, although it changes no cell."""
     for whose, originals in ORIGINALS.items():
-        copies = [
-            name
-            for name, file in scripts.items()
-            if (originals / name).is_file()
-            and jobs.hash_source(file) == jobs.hash_source(originals / name)
-        ]
-        if copies:
+        if copies := [name for name, file in scripts.items() if _is_copy(file, originals)]:
             yield f"copia sin cambios {whose}: {', '.join(copies)}"
-    paths = (file.relative_to(folder) for file in scripts.values())
-    if nested := [path.as_posix() for path in paths if path.parent.name]:
-        yield f"en una subcarpeta: {', '.join(nested)}"
+    for parent in dict.fromkeys(file.parent for file in scripts.values() if file.parent != folder):
+        names = [name for name, file in scripts.items() if file.parent == parent]
+        yield f"en la subcarpeta {parent.relative_to(folder).as_posix()}: {name_scripts(names)}"
+
+
+def name_scripts(names: Collection[str]) -> str:
+    return "los siete scripts" if len(names) == len(SCRIPTS) else ", ".join(names)

@@ -140,6 +140,7 @@ class Demo(ExitStack):
         self.runs: list[Run] = []
         self._url = url
         self.load = self.enter_context(closing(LoadMeter()))
+        self.load.measure_slowdown()
         self.sandbox = self.enter_context(closing(SharedVhost(url)))
 
     def prepare(self, name: str, *flags: str) -> Run:
@@ -168,11 +169,12 @@ class Demo(ExitStack):
     def wait_until_quiet(self, consumers: Collection[Run]) -> None:
         started_at = time.monotonic()
         wait_until(lambda: idle_s(consumers, started_at) > QUIET_S, TIMEOUT_S)
+        for run in consumers:
+            run.timed_out |= idle_s([run], started_at) <= QUIET_S
 
     def require_broker(self) -> None:
         """Raise AMQPError or OSError if the broker has failed, because then nothing counts."""
         SyncChannel(parameters(self._url, None)).close()
-        self.load.measure_slowdown()
 
 
 def route(topology: Topology, message: Message) -> set[str]:
