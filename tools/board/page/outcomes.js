@@ -31,6 +31,13 @@ export class Outcomes {
     return outcomes;
   }
 
+  static sum(parts) {
+    const outcomes = new Outcomes();
+    parts.forEach(({totals}) => totals.forEach((count, kind) => outcomes.addCount(kind, count)));
+    outcomes.latest = parts.flatMap(({latest}) => latest).sort(byNumber).slice(-MAX_LATEST);
+    return outcomes;
+  }
+
   add(outcome) {
     this._count(outcome.kind, 1);
     this.latest = [...this.latest, outcome].sort(byNumber).slice(-MAX_LATEST);
