@@ -6,6 +6,7 @@ import pytest
 
 from tests.support.board_process import Board
 from tests.support.browser import EMAIL, SCREENS, box, expect, has_totals, on_board
+from tests.support.names import queues_of
 from tests.support.waiting import wait_until
 from tests.support.written_board import WrittenBoard, WrittenLog
 from tools.board import log as board_log
@@ -171,3 +172,45 @@ def test_a_paused_page_keeps_the_totals_of_what_its_own_log_forgets(page):
     has_totals(box(page, EMAIL), f"{EVENTS} acks")
     expect(box(page, "loyalty_queue").locator(".note")).to_have_text("al menos 1 perdido")
     board.shutdown()
+
+
+@pytest.mark.also_on_rabbitmq("3.10", reason="the page is compared with the broker")
+def test_a_killed_twin_keeps_its_total_and_takes_it_up_when_it_starts_again(kit, page):
+    board = open_board(kit, page, "", "loyalty", "loyalty")
+    publish(kit, board)
+    wait_for_report(kit)
+    row, half = box(page, LOYALTY), f"{EVENTS // 2} procesados"
+    has_totals(row, half, half)
+    twin = row.locator(".program").last.get_attribute("data-program")
+    board.page.agree(do="kill", program=twin)
+    expect(row.locator(".nobody > p")).to_have_text("loyalty 2 ya no está")
+    has_totals(row, half, half)
+    page.reload()
+    has_totals(row, half, half)
+    board.page.agree(do="start", consumer="loyalty")
+    expect(row.locator(".program")).to_have_count(2)
+    expect(row.locator(".nobody")).to_have_count(0)
+    has_totals(row, half, half)
+
+
+# The board has taken the messages, and the broker is counted several times before it deletes them.
+SLOW_DELETION = (
+    "import time; from tools.board import deletion; delete = deletion.delete_agreed_queues;"
+    " deletion.delete_agreed_queues = lambda *words: time.sleep(4) or delete(*words)"
+)
+
+
+@pytest.mark.also_on_rabbitmq("3.10", reason="the page is compared with the broker")
+def test_the_board_says_that_it_has_deleted_the_messages_of_the_names_that_it_frees(kit, page):
+    board = open_board(kit, page, SLOW_DELETION)
+    board.page.agree(do="publish", level=3, count=2, nombre="Ana")
+    expect(box(page, "email_queue").locator(".count").first).to_contain_text("2")
+    board.page.agree(do="free")
+
+    def departures() -> list[str]:
+        gone = "log.entries.filter(({step}) => step?.state === 'gone')"
+        return on_board(page, f"{gone}.map(({{step}}) => step.why)")
+
+    wait_until(lambda: len(departures()) == 6, "both events to leave each queue", departures)
+    assert all(why.startswith("El tablero borró la cola") for why in departures())
+    assert "email_queue" not in queues_of(kit.with_api())

@@ -5,7 +5,7 @@ import threading
 import time
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from dataclasses import dataclass, field, replace
 from typing import Any, NamedTuple
 
@@ -123,6 +123,21 @@ class MessageInventory:
         self._generations = Counter[str]()  # AffectedItem.generation, by main queue
         self._filled = set[str]()  # the main queues that had messages in the last snapshot
         self._consumed_at: dict[str, float] = {}  # by queue: when it last had a known consumer
+        self._read_until = 0.0  # the time.time() at which the board last gave messages back
+
+    def was_reading_since(self, at: float) -> bool:
+        """Return whether a count from that time may lack messages that the board itself held."""
+        return at <= self._read_until
+
+    @contextmanager
+    def _open_reading_channel(self, connection: Any) -> Iterator[Any]:
+        """What is read on it bypasses the trace, and returns at the end of the block."""
+        self._read_until = math.inf
+        try:
+            with closing(connection.channel()) as channel:
+                yield channel
+        finally:
+            self._read_until = time.time()
 
     # ------------------------------------------------------------ the trace
 
@@ -202,9 +217,8 @@ class MessageInventory:
 
             wait_until(recount_and_check_consent, TRACE_CATCH_UP_S if self._own_ids else 0)
             if readable := self._select_queues_to_read(settings, losses):
-                channel = connection.channel()
-                losses = self._recount_by_reading_queues(channel, losses, readable)
-                channel.close()
+                with self._open_reading_channel(connection) as channel:
+                    losses = self._recount_by_reading_queues(channel, losses, readable)
         return losses
 
     def _estimate_from_queue_counts(
@@ -294,14 +308,10 @@ class MessageInventory:
         """Take all ready messages, and yield the exact losses. Raises KitError.
 
         The messages return at the end of the block, unless it has deleted their queues."""
-        with connect(settings) as connection:
-            channel = connection.channel()
-            try:
-                yield self._recount_by_reading_queues(
-                    channel, estimated, set(map(main_queue, estimated.counts))
-                )
-            finally:
-                channel.close()
+        with connect(settings) as connection, self._open_reading_channel(connection) as channel:
+            yield self._recount_by_reading_queues(
+                channel, estimated, set(map(main_queue, estimated.counts))
+            )
 
     def _recount_by_reading_queues(
         self, channel: Any, counted: DeletionImpact, main_queues: set[str]

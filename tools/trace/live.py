@@ -29,9 +29,17 @@ class LiveTracker:
     """Tracks the vhost of the first URL in `settings`, and calls `on_entry` for each log entry.
 
     The caller supplies the wire events. One background thread polls the broker, and another one
-    advances the time. A lock ensures that only one thread uses the tracker at a time."""
+    advances the time. A lock ensures that only one thread uses the tracker at a time.
 
-    def __init__(self, settings: ScriptSettings, on_entry: Callable[[LogEntry], None]) -> None:
+    A count is left out if `is_misleading` says so of the time at which it was asked for."""
+
+    def __init__(
+        self,
+        settings: ScriptSettings,
+        on_entry: Callable[[LogEntry], None],
+        is_misleading: Callable[[float], bool] = lambda _: False,
+    ) -> None:
+        self._is_misleading = is_misleading
         self._on_entry = on_entry
         self._lock = threading.Lock()
         self._closed = threading.Event()
@@ -81,7 +89,7 @@ class LiveTracker:
                 self.tracker.handle_topology(result, at)
                 if not self.state.is_topology_current_at(at):  # It changed while it was read.
                     self._poller.refresh_topology()
-            else:
+            elif not self._is_misleading(result.asked_at):
                 self.tracker.handle_counts(result, at)
 
     def _tick_until_closed(self) -> None:

@@ -1,5 +1,6 @@
 """A client process: its name, its queues and exchanges, and the risks that it has shown."""
 
+import os
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass, field
 
@@ -85,6 +86,10 @@ class ClientProcess:
         name = SCRIPT_NAMES.get(self.label, self.label)
         is_generic = not self.is_named and name in (UNKNOWN_ROLE, CONSUMER, PUBLISHER)
         return name if not is_generic and self.number == 1 else f"{name} {self.number}"
+
+    @property
+    def is_board(self) -> bool:
+        return self.pid == os.getpid()
 
     @property
     def last_consumed_queue(self) -> str:

@@ -426,8 +426,8 @@ def describe_unknown_fate_in_restart(queue: str) -> str:
     return f"El broker ha vuelto, y la cuenta de {queue} no dice qué ha sido de este mensaje."
 
 
-def describe_queue_deleted(queue: str) -> str:
-    return f"Alguien borró la cola {queue}, con lo que tenía."
+def describe_queue_deleted(queue: str, by_board: bool) -> str:
+    return f"{'El tablero' if by_board else 'Alguien'} borró la cola {queue}, con lo que tenía."
 
 
 def describe_temporary_queue_loss(queue: str, exclusive: bool) -> str:

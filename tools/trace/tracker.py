@@ -256,12 +256,11 @@ class MessageTracker:
 
     def _on_topology_changed(self, event: events.TopologyChanged) -> None:
         self.state.topology_changed_at = max(self.state.topology_changed_at, event.at)
-        self.state.removals.on_topology_changed(event)
+        process = self.state.processes.get_by_connection(event.connection)
+        self.state.removals.on_topology_changed(event, process.is_board)
         if event.declared:
             broken = risks.rules_broken_by_queue(event.durable, event.exclusive, event.auto_delete)
-            self.state.processes.get_by_connection(event.connection).record_loss_risks(
-                broken, event.declared
-            )
+            process.record_loss_risks(broken, event.declared)
         if event.bound:
             self._new_bindings.add(event.bound)
         if event.purged:
