@@ -27,7 +27,7 @@ def test_a_node_that_does_not_stop_is_killed_and_keeps_its_messages(own_kit, mon
     own_kit.publish_event()
     own_kit.node.ctl("eval", "os:set_signal(sigterm, ignore).")
     monkeypatch.setattr(node, "STOP_TIMEOUT_S", 5)
-    own_kit.node.stop()
+    assert not own_kit.node.stop()
     assert own_kit.node.pid is None and "ha matado su proceso" in capsys.readouterr().out
     monkeypatch.undo()
     own_kit.node.start()

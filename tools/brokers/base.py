@@ -58,8 +58,8 @@ class Broker(ABC):
         """Start the broker, and return when it answers."""
 
     @abstractmethod
-    def stop(self) -> None:
-        """Stop the broker cleanly."""
+    def stop(self) -> bool:
+        """Stop the broker cleanly. Return False if it may have been killed for taking too long."""
 
     @abstractmethod
     def kill(self) -> None:

@@ -10,6 +10,7 @@ The board keeps them open when it restarts the container, as Docker itself does 
 import json
 import os
 import shutil
+import time
 from enum import Enum
 from functools import cached_property
 from pathlib import Path
@@ -43,6 +44,7 @@ CLASSROOM_HOST_FILE = "compose-class"  # this computer's address for a class
 
 CHECK_TIMEOUT_S = 20
 PULL_TIMEOUT_S = 900  # the first start downloads the image
+STOP_GRACE_S = 10  # Compose's default: after it, `stop` kills the container
 BOARD_TIMEOUT_S = 3  # for a running board to notice that the broker has started
 
 
@@ -119,8 +121,10 @@ class ComposeBroker(Broker):
         is_open = host and is_local_address(host) and host in _published_addresses()
         self._run_service_command("up", "-d", class_host=host if is_open else "")
 
-    def stop(self) -> None:
+    def stop(self) -> bool:
+        began_at = time.monotonic()
         self._run_service_command("stop")
+        return time.monotonic() < began_at + STOP_GRACE_S
 
     def kill(self) -> None:
         self._run_service_command("kill")

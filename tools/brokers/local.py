@@ -57,8 +57,8 @@ class LocalBroker(Broker):
         self.update_course_accounts()
         self.restore_classroom_access()
 
-    def stop(self) -> None:
-        self.node.stop()
+    def stop(self) -> bool:
+        return self.node.stop()
 
     def kill(self) -> None:
         self.node.kill()

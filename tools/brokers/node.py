@@ -214,10 +214,10 @@ class Node:
         wait_until(lambda: is_free(self.ports.distribution), STOP_TIMEOUT_S)
         self._wait_for_exit()
 
-    def stop(self) -> None:
+    def stop(self) -> bool:
         """Shut the node down cleanly: it closes its connections and writes its data.
 
-        If it has not exited in time, kill it and say so."""
+        If it has not exited in time, kill it, say so, and return False."""
         self.thaw()
         if self.pid is None:
             self.ctl("stop")
@@ -226,7 +226,8 @@ class Node:
                 self.ctl("stop")
         else:
             os.kill(self.pid, signal.SIGTERM)
-        if not wait_until(lambda: self.pid is None, STOP_TIMEOUT_S) and self.running:
+        has_exited = bool(wait_until(lambda: self.pid is None, STOP_TIMEOUT_S))
+        if not has_exited and self.running:
             self.kill()
             console.print_line(
                 f"El nodo privado de RabbitMQ no se paró en {STOP_TIMEOUT_S} s, así que el kit ha"
@@ -235,6 +236,7 @@ class Node:
                 "warn",
             )
         self._wait_for_exit()
+        return has_exited
 
     def freeze(self) -> None:
         """Suspend the node: its connections stay open and get no answer."""
