@@ -7,7 +7,7 @@ from math import inf
 import pytest
 
 from tests.support.written_wire import WrittenWire
-from tools.trace.entries import GONE, LOST, SURVIVED, UNKNOWN
+from tools.trace.entries import GONE, LOST, SURVIVED, UNKNOWN, RestartLosses
 from tools.trace.topology import BrokerQueue, Topology
 from tools.wire.events import BrokerBack, BrokerGone, Message, Published, TopologyChanged
 
@@ -271,10 +271,10 @@ def test_a_count_that_has_overtaken_a_publish_does_not_count_it_twice(after, fat
 
 @pytest.mark.parametrize("is_queue_gone", [False, True])
 @pytest.mark.parametrize(
-    "older, is_overtaken, is_partial", [(0, False, False), (7, False, True), (7, True, True)]
+    "older, is_overtaken, counted", [(0, False, 0), (7, False, 7), (7, True, 0)]
 )
-def test_the_lost_copies_are_a_total_only_if_no_other_message_can_be_lost(
-    older, is_overtaken, is_partial, is_queue_gone
+def test_the_losses_are_a_total_only_if_the_count_is_exact(
+    older, is_overtaken, counted, is_queue_gone
 ):
     wire = wire_with()
     publisher, sent_at = wire.connect("tienda"), wire.at
@@ -288,7 +288,8 @@ def test_the_lost_copies_are_a_total_only_if_no_other_message_can_be_lost(
     else:
         count_until_certain(wire, 0)
     assert fates(wire) == {"a": LOST}
-    assert any("q" in snapshot.crowded_queues for snapshot in wire.snapshots) == is_partial
+    assert any("q" in snapshot.crowded_queues for snapshot in wire.snapshots) == is_overtaken
+    assert wire.snapshot().restart_losses.get("q", RestartLosses()).counted == counted
 
 
 def test_an_inexact_count_leaves_open_the_losses_of_a_queue_without_copies():
@@ -322,8 +323,6 @@ def test_the_counts_of_a_restart_include_messages_that_waited_before_the_board(f
     wire.handle(BrokerBack, 0)
     count_until_certain(wire, 1)
     assert restart_counts(wire) == (51, 1)
-    wire.handle(BrokerGone, 0)
-    assert restart_counts(wire) == ()
 
 
 @pytest.mark.parametrize("change", ["publish", "purged", "deleted"])
@@ -377,11 +376,13 @@ def test_generated_restarts_get_no_wrong_verdict(ending, monkeypatch):
         for held in queue[: draw.randint(0, 2)]:
             wire.deliver(consumer, "q", Message(held.name, "", "q"))
         wire.close(consumer)
+        before = len(queue)
         if ending != "cut" and kind == "classic":
             queue = [one for one in queue if one.level > 1]
         if ending == "kill":
             queue = [one for one in queue if one.level == 3 or draw.random() < 0.7]
         survivors = {one.name for one in queue}
+        lost = before - len(queue)
         restart(wire)
         for number in range(draw.randint(0, 2)):
             queue.append(Stored(f"later {number}", 3))
@@ -393,6 +394,8 @@ def test_generated_restarts_get_no_wrong_verdict(ending, monkeypatch):
         for name, fate in fates(wire).items():
             assert fate in (UNKNOWN, SURVIVED if name in survivors else LOST), (seed, name)
             seen.add(fate)
+        counted = wire.snapshot().restart_losses.get("q", RestartLosses()).counted
+        assert counted + list(fates(wire).values()).count(LOST) <= lost, seed
     assert seen == ({SURVIVED} if ending == "cut" else {SURVIVED, LOST, UNKNOWN})
 
 

@@ -16,7 +16,7 @@ class Forgotten:
 
     def __init__(self) -> None:
         self.until = 0  # the number of the last evicted entry
-        self._first_step = 0  # the number of the first evicted step
+        self._first_step = 0  # the number of the first evicted step, or snapshot with a loss
         self._is_partial = False
         self._programs: dict[str, ClientProgram] = {}  # by place, those of the last snapshot
         self._holders: dict[str, str] = {}  # copy -> the place of the program that has it
@@ -28,6 +28,8 @@ class Forgotten:
         if isinstance(entry, Snapshot):
             self._programs = {f"program:{program.id}": program for program in entry.programs}
             self._is_partial |= entry.busy or entry.has_missed_messages
+            if entry.restart_losses:
+                self._first_step = self._first_step or n
             return
         self._first_step = self._first_step or n
         if entry.state in (LOST, GONE) and len(self._removed) < MAX_COUNTS:

@@ -51,6 +51,7 @@ class BrokerInterceptor:
         self.notice = ""  # what the user must do to see a program on the board
         self._health_check = HealthCheck(self.url)
         self._health = HealthStatus.UP
+        self._orderly_stop_at = 0.0  # BrokerBack.orderly_stop_at, during restart()
         self._port = broker.public_port
         self._is_listening = False
         self._class_host = ""  # the address at which the relay also listens for a class
@@ -159,12 +160,16 @@ class BrokerInterceptor:
             else:
                 self._try_to_listen()
             if health is not self._health:
-                self._health = health
-                self._on_event(
-                    BrokerBack(time.time(), 0)
-                    if health is HealthStatus.UP
-                    else BrokerGone(time.time(), 0, frozen=health is HealthStatus.FROZEN)
-                )
+                self._report_health(health)
+
+    def _report_health(self, health: HealthStatus) -> None:
+        event: WireEvent
+        if health is HealthStatus.UP:
+            event = BrokerBack(time.time(), 0, self._orderly_stop_at)
+        else:
+            event = BrokerGone(time.time(), 0, frozen=health is HealthStatus.FROZEN)
+        self._health = health
+        self._on_event(event)
 
     def _retake_port_after_restart(self) -> None:
         """Take the public port again if the broker has started on it."""
@@ -201,9 +206,13 @@ class BrokerInterceptor:
     def restart(self) -> None:
         """Shut the broker down cleanly, and start it again."""
         if self._health is not HealthStatus.DOWN:
-            self._broker.stop()
+            began_at = time.time()
+            self._orderly_stop_at = began_at if self._broker.stop() else 0.0
             self._wait_for_health(HealthStatus.DOWN)  # by then the relay has closed the public port
-        self.start()
+        try:
+            self.start()
+        finally:
+            self._orderly_stop_at = 0.0  # it says nothing about a later stop
 
     def start(self) -> None:
         self._broker.start()

@@ -10,6 +10,7 @@ tracker.py      the entry point: passes each event to one of the next four modul
     republishing.py recognises a retry, a dead letter or a replay, and finds its original
   deliveries.py   deliveries and acknowledgements
   inference.py    what the broker does by itself, inferred from its message counts
+    arrivals.py     which copies a count has included
     restarts.py     what a restart has lost
 _control_traffic.py  what the tracker leaves out: a framework's own monitoring
 publishes.py    what each publisher has sent, and what the broker has answered

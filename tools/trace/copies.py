@@ -54,6 +54,7 @@ class MessageCopy:
     location: str = ""  # Step.place
     since: float = 0.0  # When it arrived at its location, or was released.
     queue: str = ""  # The queue that it is in or was delivered from; "" until it is routed.
+    counted_at: float = 0.0  # When a count of that queue first included it, or 0.
     due: float = 0.0  # Step.due
     word: str = ""  # Step.word
     exceeded_limit: str = ""  # The length limit that its queue seemed to exceed when it arrived.
@@ -188,6 +189,8 @@ class MessageCopyIndex:
 
     def enqueue(self, copy: MessageCopy, queue: str) -> None:
         self.clear_location(copy)
+        if queue != copy.queue:
+            copy.counted_at = 0.0
         copy.queue = queue
         self._by_queue.setdefault(queue, {})[copy] = None
 

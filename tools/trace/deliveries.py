@@ -27,6 +27,7 @@ class DeliveryTracker:
         headers = event.message.headers
         process = state.processes.get_by_connection(event.connection)
         state.processes.record_consumed_queue(process, queue)
+        state.delivered_at[queue] = event.at
         copy = self._get_or_create_message_copy(event, process)
         if not copy:
             return

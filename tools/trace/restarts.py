@@ -5,6 +5,7 @@ had at the stop, plus what has entered since, minus what has left, minus its cou
 network looks like a restart, so no copy is lost unless something is missing.
 """
 
+import math
 from collections.abc import Iterable
 from dataclasses import dataclass
 
@@ -12,7 +13,7 @@ from tools.trace import departures, risks, sentences
 from tools.trace.broker_queue import BrokerQueue
 from tools.trace.copies import MessageCopy
 from tools.trace.departures import QueueDeparture
-from tools.trace.entries import LOST, SURVIVED, UNKNOWN
+from tools.trace.entries import LOST, SURVIVED, UNKNOWN, RestartLosses
 from tools.trace.polling import GRACE_S, LISTING_GRACE_S, QueueCounts
 from tools.trace.state import TrackerState
 
@@ -28,6 +29,8 @@ class _Recovery:
     surplus: int  # How many it should have beyond TrackerState.ready, which each count replaces.
     is_watched: bool  # No message has left it unseen.
     is_exact: bool  # Otherwise more may be missing than its count shows.
+    # What a count had included before this time is on disk. It is 0 unless the stop was orderly.
+    saved_until: float = math.inf
     # What the last count gave: the missing messages, and whether there was an unseen consumer.
     last_result: tuple[int, bool] | None = None
     differs_since: float = 0.0  # Since when no count has been as expected.
@@ -44,9 +47,17 @@ class _Recovery:
         return is_transient or self.queue.exclusive or not self.queue.durable
 
     def is_guaranteed(self, copy: MessageCopy) -> bool:
-        """Return whether the broker has confirmed that the copy is on disk."""
-        is_stored = copy.persistent or self.queue.kind == "quorum"
-        return copy.confirmed and is_stored and not self.is_volatile(copy)
+        """Return whether the copy is on disk: confirmed, or counted before an orderly stop.
+
+        See docs/facts.md, broker 57."""
+        # Only its publish shows whether a message is persistent.
+        is_stored = (copy.persistent and bool(copy.publisher)) or self.queue.kind == "quorum"
+        has_arrived = copy.confirmed or 0 < copy.counted_at < self.saved_until
+        return has_arrived and is_stored and not self.is_volatile(copy)
+
+    def is_total(self, missing: int) -> bool:
+        """Return whether exactly this many messages have left the queue without a client."""
+        return self.is_watched and self.is_exact and 0 <= missing <= self.before
 
 
 class RestartAuditor:
@@ -83,16 +94,28 @@ class RestartAuditor:
             )
             # Only the management API counts those deliveries, and its count lags.
             expected = state.ready[name] + (0 if is_watched else queue.unacked)
-            is_exact = not (state.has_overtaken_count or name in unsteady)
+            followed = len(self._copies.ready_in_queue(name))
+            # The count may lack a copy that is still on its way, or else an unfollowed message.
+            is_ambiguous = state.shortfalls[name] > max(0, followed - state.ready[name])
+            is_exact = not (state.has_overtaken_count or name in unsteady or is_ambiguous)
+            saved_until = math.inf
             if name in earlier:  # It has stopped again before its count was certain.
+                saved_until = earlier[name].saved_until
                 expected += earlier[name].surplus
                 is_watched &= earlier[name].is_watched
                 is_exact &= earlier[name].is_exact
-            before = max(expected if is_exact else 0, len(self._copies.ready_in_queue(name)))
+            before = max(expected if is_exact else 0, followed)
             if (before or expected) and state.topology.has_exact_count(name):
                 surplus = before - state.ready[name]
-                self._recoveries[name] = _Recovery(queue, before, surplus, is_watched, is_exact)
-        state.restart_counts = dict.fromkeys(self._recoveries, ())
+                self._recoveries[name] = _Recovery(
+                    queue, before, surplus, is_watched, is_exact, saved_until
+                )
+        falls = {name: pair for name, pair in state.restart_counts.items() if _has_fallen(pair)}
+        state.restart_counts = dict.fromkeys(self._recoveries, ()) | falls
+
+    def on_broker_started(self, orderly_stop_at: float) -> None:
+        for recovery in self._recoveries.values():
+            recovery.saved_until = min(recovery.saved_until, orderly_stop_at)
 
     def _find_queues_that_may_change_unseen(self) -> set[str]:
         """Return the queues in which unfollowed messages may expire, and all that they reach."""
@@ -141,9 +164,9 @@ class RestartAuditor:
             recovery = self._recoveries.get(name)
             self.forget(name)
             if recovery and name not in state.topology.omitted:
-                copies = self._copies_from_before_the_stop(name)
-                self._note_unfollowed_losses(recovery, recovery.before - len(copies), at)
-                for copy in copies:
+                fates = dict.fromkeys(self._copies_from_before_the_stop(name), LOST)
+                self._count_losses(recovery, recovery.before, fates, at)
+                for copy in fates:
                     state.dead_letter_or_drop(copy, _explain_loss(copy, recovery, True), at)
 
     def handle_counts(self, counts: QueueCounts, at: float, compare: bool) -> None:
@@ -176,12 +199,14 @@ class RestartAuditor:
             return
         has_overflowed = any(copy.exceeded_limit for copy in copies)
         recovery.is_watched &= not (state.unseen_consumers[name] or (has_overflowed and missing))
-        is_known = recovery.is_watched and recovery.is_exact and 0 <= missing <= recovery.before
-        if is_known and name in state.restart_counts:
+        if not recovery.is_total(missing):
+            state.restart_counts.pop(name, None)
+        elif name in state.restart_counts and (missing or not state.restart_counts[name]):
             state.restart_counts[name] = recovery.before, recovery.before - missing
         if missing > 0 or not recovery.is_exact:
             missing -= self._remove_expired_copies(recovery, missing, at)
         del self._recoveries[name]
+        state.shortfalls.pop(name, None)  # The restart explains it.
         # A copy that has only just entered may not be counted yet, and one that the board has taken
         # for expired may have been lost instead.
         entered = sum(
@@ -229,9 +254,10 @@ class RestartAuditor:
         state = self._state
         name = recovery.queue.name
         fates = _decide_fates(self._copies_from_before_the_stop(name), recovery, missing, room)
-        self._note_unfollowed_losses(recovery, missing - list(fates.values()).count(LOST), at)
+        self._count_losses(recovery, missing, fates, at)
         for copy, fate in fates.items():
             if fate == SURVIVED:
+                copy.counted_at = at
                 state.emit_log_step(copy, sentences.describe_restart_survival(name), at, SURVIVED)
             elif fate == LOST:
                 state.dead_letter_or_drop(copy, _explain_loss(copy, recovery, False), at)
@@ -242,11 +268,35 @@ class RestartAuditor:
         copies = self._copies.ready_in_queue(queue)
         return [copy for copy in copies if copy.since <= self._stopped_at]
 
-    def _note_unfollowed_losses(self, recovery: _Recovery, count: int, at: float) -> None:
-        """Tell the page, before it counts the lost copies, that they may not be all."""
-        if count > 0 or not recovery.is_exact:
-            self._state.unfollowed_losses.add(recovery.queue.name)
-            self._state.emit_snapshot(at)
+    def _count_losses(
+        self, recovery: _Recovery, missing: int, fates: dict[MessageCopy, str], at: float
+    ) -> None:
+        """Tell the page, before it counts the lost copies, how many more there are or may be."""
+        state = self._state
+        name = recovery.queue.name
+        others = max(0, missing - list(fates.values()).count(LOST))
+        if not recovery.is_exact or (others and not recovery.is_total(missing)):
+            state.uncounted_losses.add(name)
+            others = 0
+        held = sum(
+            _may_be_finished(copy) and (fate == LOST or (fate == UNKNOWN and others > 0))
+            for copy, fate in fates.items()
+        )
+        if others or held:
+            earlier = state.restart_losses.get(name, RestartLosses())
+            state.restart_losses[name] = RestartLosses(
+                earlier.counted + others, earlier.held + held
+            )
+        state.emit_snapshot(at)
+
+
+def _has_fallen(counts: tuple[int, ...]) -> bool:
+    return bool(counts) and counts[1] < counts[0]
+
+
+def _may_be_finished(copy: MessageCopy) -> bool:
+    """Return whether a consumer had the copy, and neither acked it nor gave it back."""
+    return copy.redelivered and copy.last_release_cause not in ("nack", "reject", "cancelled")
 
 
 def _decide_fates(
@@ -291,4 +341,6 @@ def _explain_loss(copy: MessageCopy, recovery: _Recovery, is_queue_gone: bool) -
         why, rule = sentences.describe_unconfirmed_loss(), risks.UNCONFIRMED
     else:
         why, rule = sentences.describe_loss_in_restart(name), None
+    if _may_be_finished(copy):
+        why = sentences.describe_loss_before_ack(why, copy.consumer_name)
     return QueueDeparture(why, state=LOST, loss=rule)

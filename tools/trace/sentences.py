@@ -422,6 +422,10 @@ def describe_loss_in_restart(queue: str) -> str:
     return f"El broker se paró, y al volver ya no está en {queue}."
 
 
+def describe_loss_before_ack(loss: str, consumer: str) -> str:
+    return f"{loss} Lo tenía {consumer}, que pudo terminarlo sin llegar a dar el ack."
+
+
 def describe_unknown_fate_in_restart(queue: str) -> str:
     return f"El broker ha vuelto, y la cuenta de {queue} no dice qué ha sido de este mensaje."
 

@@ -284,6 +284,7 @@ class MessageTracker:
     def _on_broker_back(self, event: events.BrokerBack) -> None:
         if self.state.broker == "down":
             self.state.processes.on_broker_started(event.at)
+            self.inference.restarts.on_broker_started(event.orderly_stop_at)
         self.state.broker = "up"
         self.state.topology_changed_at = event.at
 

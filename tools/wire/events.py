@@ -213,3 +213,6 @@ class BrokerGone(WireEvent):
 @dataclass(frozen=True)
 class BrokerBack(WireEvent):
     """The broker responds again."""
+
+    # When the board began to stop it, if that stop ended in order. Otherwise 0.
+    orderly_stop_at: float = 0.0

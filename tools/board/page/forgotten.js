@@ -10,7 +10,7 @@ export class Forgotten {
     const {until, firstStep, isPartial, holders, settled, removed} = scene.forgotten;
     this.scene = scene; // the last one
     this.until = until; // the number of the last entry
-    this.firstStep = firstStep; // the number of the first step; 0 if there was none
+    this.firstStep = firstStep; // the number of the first step, or scene with a loss; 0 if there was none
     this.isPartial = isPartial; // too much had passed to count it all
     this.holders = new Map(holders); // copy -> the place of the program that has it without an ack
     this.settled = new Map(settled); // JSON of [queue, name, ours, state, reason, comeback] -> count
@@ -25,6 +25,7 @@ export class Forgotten {
     if (scene) {
       this.scene = scene;
       this.isPartial ||= scene.isPartial;
+      this.firstStep ||= scene.restartLosses.size ? n : 0;
       return;
     }
     this.firstStep ||= n;
