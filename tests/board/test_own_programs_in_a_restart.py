@@ -83,7 +83,7 @@ def test_a_loss_is_counted_in_its_queue_and_blamed_on_its_publisher_alone(studen
     check_layout(page, "transient-loss", PROJECTOR)
 
 
-def test_losses_say_al_menos_in_a_queue_whose_messages_were_not_all_followed(own_kit, page):
+def test_losses_include_the_messages_that_the_board_has_not_followed(own_kit, page):
     """One queue has too many, and the other has some that are older than the board."""
     with own_kit.channel() as channel:
         channel.queue_declare("antiguos", durable=True)
@@ -106,7 +106,7 @@ def test_losses_say_al_menos_in_a_queue_whose_messages_were_not_all_followed(own
     restart_broker(student)
     assert own_kit.depth("antiguos") == own_kit.depth("pedidos") == 0
     expect(box(page, "antiguos").locator(".note > *")).to_have_text(
-        ["15 antes del reinicio, 0 después", "al menos 7 perdidos"]
+        ["15 antes del reinicio, 0 después", "15 perdidos"]
     )
     # Messages that are published before the board knows their queue are followed beyond the limit.
     bounds = [f"al menos {count}" for count in range(MAX_COPIES_PER_QUEUE, too_many + 1)]
@@ -136,8 +136,8 @@ def test_a_restart_is_told_as_far_as_the_counts_tell_it(own_kit, page):
     assert [own_kit.depth(queue) for queue in kinds] == [7, 8, 0]
     for queue, notes in {
         "nuevos": ["10 antes del reinicio, 7 después", "3 perdidos"],
-        "dudosos": ["15 antes del reinicio, 8 después", re.compile("1 del que no se sabe")],
-        "olvidados": ["7 antes del reinicio, 0 después"],
+        "dudosos": ["15 antes del reinicio, 8 después", "7 perdidos", "1 del que no se sabe"],
+        "olvidados": ["7 antes del reinicio, 0 después", "7 perdidos"],
     }.items():
         expect(box(page, queue).locator(".note > *").filter(visible=True)).to_have_text(notes)
     check_layout(page, "counts-of-a-restart", PROJECTOR)

@@ -72,7 +72,7 @@ function unusedKitQueues({queues, exchange}, work) {
     return work.hasForeignPrograms || queues.some(({kit}) => !kit) ? kitQueues : [];
   }
   const unused = kitQueues.filter((queue) => work.hasForeignPrograms && !hasFallenInRestart(queue)
-    && !work.usedQueues.has(queue.name) && !work.at(`queue:${queue.name}`).lost);
+    && !work.usedQueues.has(queue.name) && !work.lossesOf(queue.name).lost);
   const hasOthers = queues.some((queue) => queue.bound && !unused.includes(queue));
   return hasOthers || !work.lastPublish(exchange) ? unused : unused.filter(({missing}) => missing);
 }
