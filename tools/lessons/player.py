@@ -80,7 +80,7 @@ class StepStatus(TaskStatus):
     go_on: str  # the label of the button that calls handle_continue_button(), or "" to hide it
     has_rate: bool
     rate: float
-    context: str
+    context: str  # describes how the step begins, so it is "" once its first task is complete
     question: str
     choices: list[str]
     right: int  # the index of the right choice once the step is done; otherwise -1
@@ -249,7 +249,7 @@ class StepPlayer:
             "go_on": "Ver la respuesta" if self._is_answer_hidden else "",
             "has_rate": self._has_rate,
             "rate": self._rate,
-            "context": step.context,
+            "context": step.context if self._completed_tasks == self._first_task else "",
             "question": step.question,
             "choices": step.choices.texts,
             "right": step.choices.right if self.is_done else -1,

@@ -28,7 +28,6 @@ export class LessonPanel {
     this._guess = new Guess(byId("lesson-choices"), byId("lesson-verdict"));
     this._playing = null; // the step as it is shown
     this._since = 0;
-    this._firstTask = 0; // the step before may have left nothing to do for the earlier ones
     this._ahead = null; // the progress that the picture has yet to show
     this._pending = 0; // requests without an answer
     this._doubledUntil = 0; // until then, a press of the blue button repeats the one before
@@ -135,9 +134,6 @@ export class LessonPanel {
       this._onEnterOrLeave();
     }
     if (!this._isAheadOfPicture(status)) {
-      if (status.since !== this._since || status.playing?.step !== this._playing?.step) {
-        this._firstTask = status.playing?.task;
-      }
       this._playing = status.playing;
       this._since = status.since;
     }
@@ -180,7 +176,7 @@ export class LessonPanel {
     say("number", `Paso ${step + 1} de ${steps}`);
     say("name", playing.lesson_title);
     say("title", title);
-    say("context", task === this._firstTask && !(done && question) && !detour ? context : "");
+    say("context", (done && question) || detour ? "" : context);
     say("question", question);
     say("text", done ? text : detour || this._ahead ? "" : explanation);
     say("detour", this._ahead ? "" : detour || this._obstacle());
