@@ -259,9 +259,12 @@ class LessonController:
                 self._ensure_broker(), self._configured_queue_type, request, always_confirm=True
             )
             self._end_lesson()
+            for file in parser.files():
+                with suppress(KitError):  # the list of lessons says what is wrong with it
+                    self._progress.rewind(parser.read(file))
         return (
-            "Las colas están vacías, y lo que arranques aquí espera 1, 2 y 4 s."
-            + self._external_consumers_notice()
+            "Las colas están vacías, las lecciones vuelven al paso 1, y lo que arranques aquí"
+            f" espera 1, 2 y 4 s.{self._external_consumers_notice()}"
         )
 
     # ------------------------------------------------------------ setting up a step

@@ -43,6 +43,11 @@ class Progress:
             return 0 if all(done) else done.index(False)
         return max((number + 1 for number, is_done in enumerate(done) if is_done), default=0)
 
+    def rewind(self, lesson: Lesson) -> None:
+        """Make the lesson go on at its first step. Its complete steps stay marked."""
+        if self.step_to_resume(lesson):
+            self.mark_reached(lesson, 0)
+
     def mark_reached(self, lesson: Lesson, number: int) -> None:
         self._save(lesson, set(), number)
 

@@ -24,13 +24,21 @@ export async function welcome(run, open, {withList = false, ended = ""} = {}) {
     dialog.close();
     open(lesson, step);
   };
+  // Whatever goes on in the middle of a lesson has this button beside it.
+  const offerRestart = (button, {name, title, step} = {}) => {
+    button.hidden = !step;
+    button.title = title ?? "";
+    button.onclick = enter(name, 0);
+    return button;
+  };
   const playable = lessons.filter(({name}) => name);
   const index = playable.findIndex(({name}) => name === ended);
-  const next = playable[index]?.command ? null : playable[index + 1];
+  const next = playable[index]?.command ? undefined : playable[index + 1];
   showEnding(playable[index]);
   setText(byId("begin"), index < 0 ? describeStart(next) : `Seguir con «${next?.title}»`);
   byId("begin").hidden = !next;
   byId("begin").onclick = enter(next?.name, next?.step);
+  offerRestart(byId("begin-again"), next);
   byId("free").onclick = choose({do: "leave"}, "Tablero libre");
   byId("close-welcome").hidden = !withList;
   byId("close-welcome").onclick = () => dialog.close();
@@ -42,7 +50,8 @@ export async function welcome(run, open, {withList = false, ended = ""} = {}) {
       const button = make("button", "", title);
       button.append(make("strong", "", describeProgress(lesson)));
       button.onclick = enter(name, step);
-      item.append(button, ...warningLines(warnings));
+      item.append(button, offerRestart(make("button", "again", "Desde el principio"), lesson),
+        ...warningLines(warnings));
     }
     return item;
   }));
