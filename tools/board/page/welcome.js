@@ -5,6 +5,7 @@ import {commandBox} from "./command.js";
 import {fetchJson} from "./connection.js";
 import {byId, make, setText} from "./dom.js";
 
+const AGAIN = "Desde el principio";
 const MAX_WARNINGS = 3; // beside one lesson
 
 // run(order, name) does what a button says, and open(name, step) starts a lesson. With
@@ -36,6 +37,7 @@ export async function welcome(run, open, {withList = false, ended = ""} = {}) {
   const next = playable[index]?.command ? undefined : playable[index + 1];
   showEnding(playable[index]);
   setText(byId("begin"), index < 0 ? describeStart(next) : `Seguir con «${next?.title}»`);
+  setText(byId("begin-again"), index < 0 ? AGAIN : `Empezar «${next?.title}» desde el principio`);
   byId("begin").hidden = !next;
   byId("begin").onclick = enter(next?.name, next?.step);
   offerRestart(byId("begin-again"), next);
@@ -50,7 +52,7 @@ export async function welcome(run, open, {withList = false, ended = ""} = {}) {
       const button = make("button", "", title);
       button.append(make("strong", "", describeProgress(lesson)));
       button.onclick = enter(name, step);
-      item.append(button, offerRestart(make("button", "again", "Desde el principio"), lesson),
+      item.append(button, offerRestart(make("button", "again", AGAIN), lesson),
         ...warningLines(warnings));
     }
     return item;
