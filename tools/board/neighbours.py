@@ -33,6 +33,19 @@ class ForeignQueueGuard:
         self._log = log
         self._consent = ConsentTracker()
         self._accepted = set[str]()
+        self._own_queues = set[str]()  # see handle_snapshot()
+
+    def handle_snapshot(self, snapshot: Snapshot) -> None:
+        """Remember the temporary queues of the kit's programs for as long as they have a row.
+
+        A broker that stops ends a lesson's subscriber, but the row stays until the next listing."""
+        taken = {each.queue for each in snapshot.programs if each.foreign and not each.gone}
+        still_shown = {
+            queue.name
+            for queue in snapshot.queues
+            if queue.temporary and not (queue.name in taken or queue.has_unseen_consumer)
+        }
+        self._own_queues = (self._own_queues & still_shown) | _find_queues_in_own_use(snapshot)
 
     def require_consent_to_publish(
         self, request: Request, settings: ScriptSettings, is_own_broker: bool
@@ -48,7 +61,7 @@ class ForeignQueueGuard:
         if not snapshot or (snapshot.broker == "down" and do != "register"):
             return
         self._accepted.update(self._consent.pop_agreed_items(request))
-        bound = _find_foreign_destinations(snapshot, settings)
+        bound = _find_foreign_destinations(snapshot, settings, self._own_queues)
         if is_own_broker:
             bound.discard(UNKNOWN_QUEUES)
         if strangers := bound - self._accepted:
@@ -93,19 +106,26 @@ def _find_reachable_destinations(exchange: str, snapshot: Snapshot) -> set[str]:
     return reached
 
 
-def _find_foreign_destinations(snapshot: Snapshot, settings: ScriptSettings) -> set[str]:
-    """Return what receives the exchange's events and is not the kit's."""
-    bound = {queue.name for queue in snapshot.queues if queue.bound}
+def _find_foreign_destinations(
+    snapshot: Snapshot, settings: ScriptSettings, own_queues: set[str]
+) -> set[str]:
+    """Return what receives the exchange's events and is not the kit's.
+
+    `own_queues` applies only to the snapshot: at the broker, a stranger may have such a name now."""
+    bound = {queue.name for queue in snapshot.queues if queue.bound} - own_queues
     if snapshot.broker == "up":  # the snapshot lags, and lacks the bindings to other exchanges
         destinations = _read_binding_destinations(settings)
         bound = bound | destinations if UNKNOWN_QUEUES in destinations else destinations
-    # These are the exclusive queues of `--ephemeral` and of a lesson's subscribers.
-    temporary = {
+    return bound - _find_queues_in_own_use(snapshot) - _find_kit_queues(snapshot, settings)
+
+
+def _find_queues_in_own_use(snapshot: Snapshot) -> set[str]:
+    """Return the queues of the board's scripts, such as its subscribers, and of `--ephemeral`."""
+    return {
         program.queue
         for program in snapshot.programs
         if not program.foreign and (program.ours or program.queue.startswith("amq.gen"))
     }
-    return bound - temporary - _find_kit_queues(snapshot, settings)
 
 
 def _find_kit_queues(snapshot: Snapshot, settings: ScriptSettings) -> set[str]:
