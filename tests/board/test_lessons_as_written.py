@@ -84,7 +84,8 @@ def test_on_somebody_elses_broker_the_panel_gives_the_line_that_a_command_needs(
     command = "python events_publisher_levels.py --level 3 --nombre Ana --email ana@eco.com"
     reader = start(f"[a]\nhaz = $ {command} -> 1 evento\n")
     reader.press("Empezar la lección")
-    port = re.search(r"RABBITMQ_URL=\S+:(\d+)/", reader.panel()["instruction"])[1]
+    reader.panel()
+    port = re.search(r"RABBITMQ_URL=\S+:(\d+)/", reader.page.inner_text("#lesson-setting"))[1]
     reader.look_on_all_screens("relay-line")
     reader.kit = reader.kit.using(
         url=BrokerUrl(reader.kit.url).with_address("127.0.0.1", int(port))

@@ -16,7 +16,7 @@ PANEL = """() => {
     const isBusy = byId("go").getAttribute("aria-disabled") === "true";
     return !byId("lesson").inert && !isBusy && {
         button: shown("go"),
-        command: document.querySelector("#lesson code")?.textContent ?? "",
+        command: document.querySelector("#lesson-command code")?.textContent ?? "",
         ...Object.fromEntries(["number", "question", "verdict", "text", "instruction", "done"]
             .map((name) => [name, shown(`lesson-${name}`)])),
     };

@@ -36,9 +36,6 @@ EXTERNAL_BROKER_HINT = (
     "El tablero no arrancó este broker, y no puede pararlo ni arrancarlo. Hazlo tú si es tuyo, o"
     " salta el paso con «Siguiente»."
 )
-EXTERNAL_BROKER_INSTRUCTION = (
-    "El tablero solo verá el programa si pones en .env la línea RABBITMQ_URL={} mientras lo usas."
-)
 # This long after the user has acted, the page says what the task is waiting for, and offers its
 # button again. Any sooner, that would give away the answer to the step's question.
 TASK_TIMEOUT_S = 20
@@ -52,6 +49,7 @@ class TaskStatus(TypedDict, total=False):
     order: Action
     instruction: str
     command: str  # what to type in a terminal
+    setting: str  # the line of .env without which the board does not see that command
     under_way: bool  # the right button was pressed, and its result is awaited
     was_pressed: bool  # the right button, however long ago
     awaited: str  # what a restart is waiting for, with the seconds so far; otherwise ""
@@ -275,8 +273,7 @@ class StepPlayer:
             status["under_way"], status["awaited"] = self._pending_action_status()
             status["go_on"] = "Ya está" if is_command_repeated or not task.until else ""
             if self._relay_url and action.get("command", "").startswith("python"):
-                needed = EXTERNAL_BROKER_INSTRUCTION.format(self._relay_url)
-                status["instruction"] = f"{needed} {status['instruction']}"
+                status["setting"] = f"RABBITMQ_URL={self._relay_url}"
             if self._is_broker_button_refused and action["do"] == "broker":
                 status["detour"] = EXTERNAL_BROKER_HINT
                 status["button"] = status["instruction"] = ""

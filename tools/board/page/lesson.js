@@ -1,7 +1,7 @@
 // The panel of a lesson. The board knows the step and says when a task is done; the panel says so
 // only once the picture has shown it.
 
-import {commandBox} from "./command.js";
+import {commandBox, SETTING} from "./command.js";
 import {fetchJson} from "./connection.js";
 import {DOUBLED_MS} from "./dialog.js";
 import {byId, make, setText} from "./dom.js";
@@ -186,8 +186,10 @@ export class LessonPanel {
     byId("notes-button").hidden = !notes;
     setText(byId("notes"), notes);
     byId("rate").hidden = !playing.has_rate || done;
-    this._showCommand(button || this._ahead ? ""
-      : (playing.command ?? "").replaceAll("{gestión}", management));
+    const {command = "", setting = ""} = button || this._ahead ? {} : playing;
+    showToCopy(byId("lesson-command"), command.replaceAll("{gestión}", management));
+    showToCopy(byId("lesson-setting"), setting, SETTING);
+    byId("lesson-relay").hidden = !setting;
     this._showButton();
     const moment = [lesson, step, task, presses].join();
     if (moment !== this._filledFor) {
@@ -206,13 +208,6 @@ export class LessonPanel {
     }
     [...bar.children].forEach(
       (part, index) => part.classList.toggle("reached", index * steps < (step + 1) * parts));
-  }
-
-  _showCommand(command) {
-    const parent = byId("lesson-command");
-    if ((parent.querySelector("code")?.textContent ?? "") !== command) {
-      parent.replaceChildren(...command ? [commandBox(command)] : []);
-    }
   }
 
   _isWaiting() {
@@ -264,6 +259,12 @@ export class LessonPanel {
       return {label: goOn, press: () => this._run({do: "go on", at: this._filledFor}, "Seguir")};
     }
     return {label: button, press: () => this._await(this._buttons.perform(order, button))};
+  }
+}
+
+function showToCopy(parent, text, kind) {
+  if ((parent.querySelector("code")?.textContent ?? "") !== text) {
+    parent.replaceChildren(...text ? [commandBox(text, kind)] : []);
   }
 }
 
