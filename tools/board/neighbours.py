@@ -111,7 +111,7 @@ def _find_foreign_destinations(
 ) -> set[str]:
     """Return what receives the exchange's events and is not the kit's.
 
-    `own_queues` applies only to the snapshot: at the broker, a stranger may have such a name now."""
+    `own_queues` applies only to the snapshot: at the broker, a stranger may have such a name."""
     bound = {queue.name for queue in snapshot.queues if queue.bound} - own_queues
     if snapshot.broker == "up":  # the snapshot lags, and lacks the bindings to other exchanges
         destinations = _read_binding_destinations(settings)
