@@ -4,11 +4,12 @@ from typing import Any
 
 import pytest
 
-from tests.board.test_totals import EVENTS, write_acks
 from tests.support.browser import box, expect
-from tests.support.written_board import WrittenBoard, WrittenLog
+from tests.support.written_board import WrittenBoard, WrittenLog, write_acks
 from tools.board import log as board_log
 from tools.trace.entries import RestartLosses
+
+EVENTS = 40  # enough to fill a small log
 
 
 @pytest.mark.parametrize(

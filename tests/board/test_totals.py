@@ -8,7 +8,7 @@ from tests.support.board_process import Board
 from tests.support.browser import EMAIL, SCREENS, box, expect, has_totals, on_board
 from tests.support.names import queues_of
 from tests.support.waiting import wait_until
-from tests.support.written_board import WrittenBoard, WrittenLog
+from tests.support.written_board import WrittenBoard, WrittenLog, write_acks
 from tools.board import log as board_log
 from tools.trace.entries import LOST, as_json
 
@@ -99,14 +99,6 @@ def test_an_unroutable_message_is_still_counted_when_the_log_has_forgotten_it(ki
     page.reload()
     expect(unroutable).to_have_text("al menos 1 sin cola")
     assert not on_board(page, "log.entries.some(({step}) => step?.state === 'lost')")
-
-
-def write_acks(log: WrittenLog, program, count: int) -> None:
-    for _ in range(count):
-        copy = log.publish()["email"]
-        log.deliver(copy, program)
-        log.snapshot()
-        log.ack(copy)
 
 
 @pytest.mark.parametrize(

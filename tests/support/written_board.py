@@ -251,3 +251,11 @@ class _Log(Log):
             if found := super().read(after, 0.05):
                 return found
         return []
+
+
+def write_acks(log: WrittenLog, program, count: int) -> None:
+    for _ in range(count):
+        copy = log.publish()["email"]
+        log.deliver(copy, program)
+        log.snapshot()
+        log.ack(copy)

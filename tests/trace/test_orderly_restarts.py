@@ -4,8 +4,7 @@ import random
 
 import pytest
 
-from tests.support.written_wire import WrittenWire
-from tests.trace.test_restarts import (
+from tests.support.written_restarts import (
     SEEDS,
     Stored,
     count_until_certain,
@@ -15,6 +14,7 @@ from tests.trace.test_restarts import (
     wire_with,
     wire_with_retry_queue,
 )
+from tests.support.written_wire import WrittenWire
 from tools.trace.entries import LOST, SURVIVED, UNKNOWN, RestartLosses
 from tools.trace.polling import QueueCounts
 from tools.wire.events import BrokerBack, BrokerGone, Message, Published

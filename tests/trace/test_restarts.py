@@ -1,63 +1,31 @@
 """After a restart, the tracker may say that it does not know, but is never wrong."""
 
 import random
-from dataclasses import dataclass
 from math import inf
 
 import pytest
 
+from tests.support.written_restarts import (
+    SEEDS,
+    Stored,
+    count_until_certain,
+    expiring_into,
+    fates,
+    publish,
+    restart_counts,
+    wire_with,
+    wire_with_retry_queue,
+)
 from tests.support.written_wire import WrittenWire
 from tools.trace.entries import GONE, LOST, SURVIVED, UNKNOWN, RestartLosses
 from tools.trace.topology import BrokerQueue, Topology
 from tools.wire.events import BrokerBack, BrokerGone, Message, Published, TopologyChanged
-
-SEEDS = 400
-
-
-def wire_with(kind="classic", **details) -> WrittenWire:
-    return WrittenWire(Topology([BrokerQueue("q", kind=kind, **details)]))
-
-
-def expiring_into(target):
-    return {
-        "x-message-ttl": 30_000,
-        "x-dead-letter-exchange": "",
-        "x-dead-letter-routing-key": target,
-    }
-
-
-def wire_with_retry_queue() -> WrittenWire:
-    """The messages of q expire into r."""
-    retry_queue = BrokerQueue("q", expiring_into("r"), "classic")
-    return WrittenWire(Topology([retry_queue, BrokerQueue("r", kind="classic")]))
-
-
-def publish(wire, name, level, queue="q", expires_s=0.0):
-    publisher = wire.connect("tienda")
-    if tag := wire.publish(publisher, Message(name, "", queue, expires_s=expires_s), level=level):
-        wire.confirm(publisher, tag)
 
 
 def restart(wire):
     wire.handle(BrokerGone, 0)
     wire.handle(BrokerBack, 0)
     wire.set_topology(wire.tracker.state.topology)
-
-
-def count_until_certain(wire, ready, **more):
-    for _ in range(2):
-        wire.count(after_s=9, q=ready, **more)
-
-
-def fates(wire) -> dict[str, str]:
-    """Return the last verdict on each message that has one."""
-    verdicts = ((step.message, step.reason or step.state) for step in wire.steps)
-    return {name: fate for name, fate in verdicts if fate in (LOST, SURVIVED, UNKNOWN, GONE)}
-
-
-def restart_counts(wire) -> tuple[int, ...]:
-    [queue] = wire.snapshot().queues
-    return queue.restart_counts
 
 
 @pytest.mark.parametrize(
@@ -348,15 +316,6 @@ def test_a_restart_has_no_counts_if_something_was_published_between_them(ready, 
     publish(wire, "b", 2)
     count_until_certain(wire, ready)
     assert (restart_counts(wire), fates(wire)) == ((), {"a": fate})
-
-
-@dataclass
-class Stored:
-    """A message in the queue of an imagined broker."""
-
-    name: str
-    level: int
-    expires_at: float = inf
 
 
 @pytest.mark.parametrize("ending", ["cut", "stop", "kill"])
