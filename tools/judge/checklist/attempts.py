@@ -59,13 +59,15 @@ def list_failing(attempts: list[Attempt], simulator: Run | None) -> list[Attempt
 
 
 def list_held(attempts: list[Attempt]) -> list[Attempt]:
-    """Return those without an answer, except where the consumer has connected again since."""
+    """Return those without an answer.
+
+    Nothing is known of one if its consumer has connected again, or if its record is full."""
     connections = {each.run: each.delivery.connection for each in attempts}
     return [
         each
         for each in attempts
         if each.delivery.manual_ack and not each.settled
-        if each.delivery.connection == connections[each.run]
+        if each.delivery.connection == connections[each.run] and not each.run.is_record_full
     ]
 
 

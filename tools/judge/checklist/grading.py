@@ -158,7 +158,8 @@ class _Project:
             ran[READER] = _wait_for_reader(demo, ran[READER], attempts)
 
         some = self._consumers
-        failing = list_failing(attempts, ran.get(SIMULATOR))
+        simulated = list_failing(attempts, ran.get(SIMULATOR))
+        failing = [each for each in attempts if each.move or each.previous or each in simulated]
         healthy = [each for each in attempts if each not in failing]
         self._tick("fanout", (), lambda: items.check_fanout(demo.runs))
         self._tick("ack", (), lambda: items.check_acks(workers, healthy))

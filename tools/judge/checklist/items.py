@@ -111,7 +111,7 @@ def check_sent_again(publisher: Run, was_cut: bool) -> Findings:
 
 
 def check_acks(consumers: Collection[Run], healthy: list[Attempt]) -> Findings:
-    """`healthy` are the attempts of events that nobody has asked to fail."""
+    """`healthy` are the attempts of events that have not failed, and that nobody has asked to."""
     for run in consumers:
         taken = (each for each in run.traffic if isinstance(each, ConsumerStarted | Delivered))
         if not all(each.manual_ack for each in taken):

@@ -70,7 +70,7 @@ class Run:
 
     def _keep(self, item: object) -> None:
         is_poll = isinstance(item, Basic.Get) and str(item.queue) in self.queues
-        if len(self.traffic) < MAX_KEPT and not is_poll:
+        if not (self.is_record_full or is_poll):
             self.traffic.append(item)
 
     def on_message(self, *_: object) -> None:
@@ -91,6 +91,10 @@ class Run:
     def queues(self) -> set[str]:
         """The queues whose messages it has asked for."""
         return {str(each.queue) for each in self.traffic if isinstance(each, _ASKS_FOR_MESSAGES)}
+
+    @property
+    def is_record_full(self) -> bool:
+        return len(self.traffic) >= MAX_KEPT
 
     @property
     def has_ended(self) -> bool:
