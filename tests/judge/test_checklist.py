@@ -1,4 +1,4 @@
-"""`grade --checklist`: a right project gets ten «sí», and each mistake gets its own cell."""
+"""`grade --checklist`: the rows of whole projects, the folders that it finds, and its table."""
 
 import csv
 import json
@@ -11,7 +11,8 @@ from pathlib import Path
 import pytest
 
 import kit as kit_py
-from tests.support import course_project, repetitions
+from tests.support import course_project
+from tests.support.checklist import SHARED, SOLUTION, checked, edit, failing
 from tests.support.grading import write
 from tests.support.names import queues_of
 from tests.support.paths import ROOT
@@ -34,100 +35,10 @@ from tools.judge.checklist.projects import (
     SIMULATOR,
 )
 
-SOLUTION = ROOT / "soluciones" / "proyecto"
-SHARED = "rabbit.py"
-RETRY = "        rabbit.retry("
-ACK = "channel.basic_ack(method.delivery_tag)"
-REJECT = "channel.basic_reject(method.delivery_tag, requeue=False)"
-WAY_BACK = '"x-dead-letter-routing-key": queue}'
-# name -> (the cells that are no «sí», words of a reason, the file, its old and its new text)
-MISTAKES = {
-    "an undeclared exchange": (
-        {"fanout": NO},
-        "no declara",
-        *(PUBLISHER, "rabbit.declare_exchange(channel)", "pass"),
-    ),
-    "one queue for two": (
-        {"demo": NO, "durables": UNCHECKED},
-        "se reparten",
-        *(LOYALTY, '"loyalty_queue"', '"email_queue"'),
-    ),
-    "transient": ({"nivel 2": NO}, "delivery_mode", PUBLISHER, "mode=2))", "mode=1))"),
-    "no confirm": (
-        {"nivel 3": NO, "reenvío": UNCHECKED},
-        "sin pedir",
-        *(PUBLISHER, "3: level_3}", "3: level_2}"),
-    ),
-    "no resending": ({"reenvío": NO}, "otra vez", PUBLISHER, "(1, 2, 4, 8, 16)", "()"),
-    "ack before copy": (
-        {"ack": NO},
-        "antes de publicar",
-        *(ANALYTICS, RETRY, f"        {ACK}; return{RETRY[7:]}"),
-    ),
-    "no ack": ({"ack": NO}, "no dio su ack", LOYALTY, ACK, "pass"),
-    "no ack after a copy": (
-        {"ack": NO},
-        "copia un evento fallido",
-        *(ANALYTICS, RETRY, f"        return{RETRY[7:]}"),
-    ),
-    "one consumer crashes": (
-        dict.fromkeys(("ack", "reintentos", "DLQ"), UNCHECKED),
-        f"{LOYALTY} terminó con un error",
-        *(LOYALTY, RETRY, "        raise; print("),
-    ),
-    "one consumer gives up": (
-        {"reintentos": NO},
-        f"{LOYALTY} no reintenta",
-        *(LOYALTY, RETRY, f"        return {REJECT}; print("),
-    ),
-    "milliseconds": ({}, "en milisegundos", SHARED, "delay_s * 1000", "delay_s"),
-    "a transient queue": (
-        {"durables": NO},
-        "no es durable",
-        *(SHARED, "queue_declare(queue, durable=True", "queue_declare(queue, durable=False"),
-    ),
-    "equal delays": ({"reintentos": NO}, "5 s, 5 s", SHARED, "(5, 30, 120)", "(5, 5, 5)"),
-    "a retry for all": (
-        {"reintentos": NO},
-        "llega a",
-        *(SHARED, WAY_BACK, '"x-dead-letter-exchange": EXCHANGE}'),
-    ),
-    "a retry for nobody": ({"reintentos": NO, "DLQ": NO}, "no vuelve", SHARED, WAY_BACK, "}"),
-    "the reader's queue": (
-        {"DLQ": NO},
-        "no recibe lo de",
-        *(READER, "rabbit.DEAD_LETTER_QUEUE", '"fallidos"'),
-    ),
-    "a dropped failure": (
-        {"reintentos": UNCHECKED, "DLQ": UNCHECKED},
-        "o se tira",
-        *(SHARED, "    publish_confirmed(connection, body, copy", "    dict(a=body, b=copy"),
-    ),
-}
-
-
-def checked(url: str, folder: Path) -> grading.Row:
-    """If the machine is too busy, try again, as the judge advises."""
-    row = grading.check_project(url, folder)
-    if "muy ocupado" in row.as_json()["motivos"]:
-        repetitions.note("the checklist found the machine too busy")
-        row = grading.check_project(url, folder)
-    return row
-
-
-def failing(row: grading.Row) -> dict[str, str]:
-    return {item: cell.mark for item, cell in row.cells.items() if cell.mark != YES}
-
 
 @pytest.fixture
 def project(tmp_path):
     return shutil.copytree(SOLUTION, tmp_path / "entregas" / "ana")
-
-
-def edit(file: Path, old: str, new: str) -> None:
-    text = file.read_text("utf-8")
-    assert text.count(old) == 1, old
-    file.write_text(text.replace(old, new), "utf-8")
 
 
 # ---------------------------------------------------------------- the cells
@@ -144,16 +55,6 @@ def test_the_kit_and_the_solution_get_ten_yeses_beside_queues_that_stay(kit, tmp
     assert row.list_reasons() == [f"copia sin cambios {whose}: {', '.join(SCRIPTS)}"]
     assert row.as_json()["síes"] == 10
     assert queues_of(kit.with_api()) == before and kit.depth("email_queue") == 1
-
-
-@pytest.mark.slow
-@pytest.mark.any_broker
-@pytest.mark.parametrize("mistake", MISTAKES)
-def test_a_mistake_of_one_line_changes_only_its_own_cells(kit, project, mistake):
-    cells, words, file, old, new = MISTAKES[mistake]
-    edit(project / file, old, new)
-    row = checked(kit.url, project)
-    assert failing(row) == cells and words in row.as_json()["motivos"], row.list_reasons()
 
 
 @pytest.mark.slow
@@ -180,6 +81,19 @@ def test_a_missing_file_is_a_no_and_a_missing_package_is_not(kit, project, teach
     for words in f"falta {SETUP}", "paquete_que_falta", f"scripts: {SIMULATOR}", "dirección fija":
         assert words in reasons
     assert "luna-7" not in reasons
+
+
+@pytest.mark.slow
+@pytest.mark.any_broker
+def test_a_consumer_that_fills_its_record_before_the_simulator_runs_keeps_its_ack(
+    kit, project, monkeypatch
+):
+    monkeypatch.setattr("tools.judge.checklist.runs.MAX_KEPT", 101)
+    requeue = "    return channel.basic_reject(method.delivery_tag, requeue=True)\n    try:"
+    for name in EMAIL, LOYALTY, ANALYTICS:
+        edit(project / name, "    try:", requeue)
+    row = checked(kit.url, project)
+    assert [row.cells[item].mark for item in ("ack", "reintentos", "DLQ")] == [YES, NO, NO], row
 
 
 def course_script(*arguments: str) -> str:
