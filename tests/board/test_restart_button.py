@@ -15,7 +15,10 @@ from tests.support.browser import PROJECTOR, box, check_layout, dot, expect
 from tests.support.kit import Kit
 from tests.support.waiting import wait_until
 
-pytestmark = pytest.mark.also_on_rabbitmq("3.10", reason="its classic queues have another store")
+pytestmark = [
+    pytest.mark.also_on_rabbitmq("3.10", reason="its classic queues have another store"),
+    pytest.mark.heavy("3.10", reason="CI runs it on 4.3"),
+]
 
 RESTART_TIMEOUT_MS = 240_000
 MARKS = "marcas"  # a queue that is filled without the board, so that only a count shows it

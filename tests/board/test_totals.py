@@ -167,6 +167,7 @@ def test_a_paused_page_keeps_the_totals_of_what_its_own_log_forgets(page):
 
 
 @pytest.mark.also_on_rabbitmq("3.10", reason="the page is compared with the broker")
+@pytest.mark.heavy("3.10", reason="CI runs it on 4.3")
 def test_a_killed_twin_keeps_its_total_and_takes_it_up_when_it_starts_again(kit, page):
     board = open_board(kit, page, "", "loyalty", "loyalty")
     publish(kit, board)
@@ -193,6 +194,7 @@ SLOW_DELETION = (
 
 
 @pytest.mark.also_on_rabbitmq("3.10", reason="the page is compared with the broker")
+@pytest.mark.heavy("3.10", reason="CI runs it on 4.3")
 def test_the_board_says_that_it_has_deleted_the_messages_of_the_names_that_it_frees(kit, page):
     board = open_board(kit, page, SLOW_DELETION)
     board.page.agree(do="publish", level=3, count=2, nombre="Ana")

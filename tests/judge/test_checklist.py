@@ -46,6 +46,7 @@ def project(tmp_path):
 
 @pytest.mark.slow
 @pytest.mark.also_on_rabbitmq("3.10", reason="the judge's node may be of any version")
+@pytest.mark.heavy("3.10", reason="CI runs it on 4.3")
 @pytest.mark.parametrize("whose", ["del kit", "de la solución"])
 def test_the_kit_and_the_solution_get_ten_yeses_beside_queues_that_stay(kit, tmp_path, whose):
     kit.declare()
