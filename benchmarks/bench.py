@@ -61,8 +61,8 @@ from ecomarket.state.ledger import Ledger
 from events_publisher_levels import level_3_confirmed
 from terminal.config import ROOT
 from tools.brokers import discovery
-from tools.brokers.node import Node
-from tools.brokers.probes import answers_amqp
+from tools.brokers.control.probes import answers_amqp
+from tools.brokers.private.node import Node
 
 QUICK_EVENTS = 600
 MANY = 10  # times EVENTS, to show that memory does not grow with the count
@@ -71,7 +71,7 @@ STARTS = 7  # of each command, in a round of start_up
 BOARD = """if True:
     import sys
     from pathlib import Path
-    from tools.brokers import node
+    from tools.brokers.private import node
     from tools.commands import board
     node.LOCAL_NODE = Path(sys.argv[1])
     sys.exit(board.main(port=None, browser=False, yes=True))

@@ -34,7 +34,7 @@ from tests.support.kit import Kit
 from tests.support.written_board import WrittenBoard, WrittenLog
 from tools.board.log import Log
 from tools.board.server import Server
-from tools.brokers.node import new_node
+from tools.brokers.private.node import new_node
 from tools.system.dev_tools import find_browser, has_driver
 from tools.system.wait import wait_until
 from tools.trace.entries import Snapshot

@@ -26,9 +26,9 @@ from ecomarket import CONSUMERS
 from ecomarket.events import encode, user_created
 from terminal.broker.class_vhost import ephemeral_queue
 from terminal.config import CLASS_VHOST, KitError
-from tools.brokers import node
-from tools.brokers.node import Node, new_node
-from tools.brokers.sync_channel import SyncChannel
+from tools.brokers.control.sync_channel import SyncChannel
+from tools.brokers.private import node
+from tools.brokers.private.node import Node, new_node
 from tools.classroom import store
 from tools.classroom.accounts import Student
 from tools.classroom.store import Classroom

@@ -23,7 +23,7 @@ from common import Settings, connect, exchange
 from common.plumbing.channels import Connection
 from terminal.broker.safe_deletion import delete_queues
 from tools.brokers.discovery import stop_it_on_signals
-from tools.brokers.node import Node, new_node
+from tools.brokers.private.node import Node, new_node
 
 THREADS = 6
 MESSAGES = 200  # in each queue

@@ -44,8 +44,8 @@ from benchmarks.rig import (
 from ecomarket import CONSUMERS
 from ecomarket.state.sqlite_uri import sqlite_uri
 from terminal.urls import BrokerUrl
-from tools.brokers.node import Node
-from tools.brokers.probes import answers_amqp
+from tools.brokers.control.probes import answers_amqp
+from tools.brokers.private.node import Node
 from tools.system.ports import free_port
 
 # The modes of the programs in peers/

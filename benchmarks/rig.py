@@ -25,7 +25,7 @@ from common.publishing.channel import WINDOW, ConfirmedChannel
 from ecomarket import CONSUMERS
 from ecomarket.events import encode, properties, user_created
 from terminal.config.sources import OVERRIDDEN_ON_PURPOSE
-from tools.brokers.node import Node
+from tools.brokers.private.node import Node
 from tools.system import wait
 from tools.system.supervisor import Supervised, kill_all, kill_new_processes_on_exit
 

@@ -40,7 +40,7 @@ from tests.faults.scene import SCRIPTS, USER, Scene, confirmed
 from tests.support.fault_proxy import Proxy
 from tests.support.kit import Kit
 from tests.support.running import Running
-from tools.brokers.node import Node
+from tools.brokers.private.node import Node
 from tools.system.ports import free_port
 
 RATE = 100  # events per second

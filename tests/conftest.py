@@ -36,9 +36,9 @@ from tests.support.nodes import NEEDS_NATIVE_NODE, broker_named_in, perhaps_rela
 from tests.support.paths import WINDOWS
 from tests.support.startup import sitecustomize
 from tests.windows import choice
-from tools.brokers.base import NoBroker
 from tools.brokers.for_tests import new_shared_broker
-from tools.brokers.node import find_server, new_node
+from tools.brokers.kinds.base import NoBroker
+from tools.brokers.private.node import find_server, new_node
 from tools.commands.test import variables_for
 from tools.system import dev_tools
 from tools.system.packages import has_apt

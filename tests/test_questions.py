@@ -22,8 +22,10 @@ from terminal.config import _dotenv
 from tests.support.kit import Kit, succeeded
 from tests.support.paths import PACKAGES, ROOT
 from tools import environment
-from tools.brokers import compose, discovery, external, lifecycle, node
-from tools.brokers.node_errors import OldData
+from tools.brokers import discovery, lifecycle
+from tools.brokers.control.node_errors import OldData
+from tools.brokers.kinds import compose, external
+from tools.brokers.private import node
 from tools.classroom import store
 from tools.commands import board, grade
 from tools.commands import test as test_command

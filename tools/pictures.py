@@ -13,7 +13,7 @@ from xml.sax.saxutils import escape
 
 from terminal import cli, console
 from terminal.config import DEFAULTS, ROOT
-from tools.brokers.node import Node
+from tools.brokers.private.node import Node
 from tools.system.child import ScriptProcess
 from tools.system.wait import wait_until
 

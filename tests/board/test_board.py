@@ -24,9 +24,9 @@ from tools.board import scripts
 from tools.board.actions import Actions
 from tools.board.log import Log
 from tools.board.scripts import Scripts
-from tools.brokers.node import new_node
-from tools.brokers.probes import answers_amqp
-from tools.brokers.sync_channel import SyncChannel
+from tools.brokers.control.probes import answers_amqp
+from tools.brokers.control.sync_channel import SyncChannel
+from tools.brokers.private.node import new_node
 from tools.trace.clients import Processes
 from tools.trace.entries import Snapshot
 from tools.wire.events import Opened, Published, TrafficCounted, WireEvent

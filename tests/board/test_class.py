@@ -25,7 +25,7 @@ from tests.support.browser import (
 from tests.support.kit import Kit
 from tests.support.paths import ROOT
 from tests.support.waiting import wait_until
-from tools.brokers.node import new_node
+from tools.brokers.private.node import new_node
 
 pytestmark = pytest.mark.any_broker
 

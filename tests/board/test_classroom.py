@@ -14,8 +14,8 @@ from tests.support.teacher import ROOM, teachers_computer
 from tests.support.waiting import wait_until
 from tests.support.written_board import WrittenBoard, WrittenLog
 from tools.board.app import Board
-from tools.brokers.probes import answers_amqp
-from tools.brokers.sync_channel import SyncChannel
+from tools.brokers.control.probes import answers_amqp
+from tools.brokers.control.sync_channel import SyncChannel
 from tools.classroom import store
 from tools.commands import board
 

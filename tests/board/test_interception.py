@@ -19,12 +19,14 @@ from tests.support.running import Running
 from tests.support.waiting import wait_until
 from tools.board import interception
 from tools.board.app import Board
-from tools.brokers import compose, discovery, lifecycle, node
-from tools.brokers.base import NoBroker
-from tools.brokers.health import is_broker_answering
-from tools.brokers.node import new_node
-from tools.brokers.probes import answers_amqp
-from tools.brokers.sync_channel import SyncChannel
+from tools.brokers import discovery, lifecycle
+from tools.brokers.control.health import is_broker_answering
+from tools.brokers.control.probes import answers_amqp
+from tools.brokers.control.sync_channel import SyncChannel
+from tools.brokers.kinds import compose
+from tools.brokers.kinds.base import NoBroker
+from tools.brokers.private import node
+from tools.brokers.private.node import new_node
 from tools.system.ports import can_connect, free_port
 from tools.wire.events import BrokerBack, BrokerGone, Delivered, Opened, Published
 from tools.wire.relay import Relay
@@ -34,7 +36,7 @@ USER = ("--nombre", "Juan", "--email", "juan@eco.com")
 ATTACH = """if True:
     import sys, time
     from pathlib import Path
-    from tools.brokers import node
+    from tools.brokers.private import node
     from tools.board import interception
     from tools.wire.relay import Relay
 
@@ -278,7 +280,7 @@ def foreign(shared_node, tmp_path, monkeypatch):
     """Return a Kit on a broker that the kit did not start. RABBITMQ_URL names it."""
     monkeypatch.setattr(node, "LOCAL_NODE", tmp_path / "broker")
     monkeypatch.setattr(compose, "STATE", tmp_path)
-    monkeypatch.setattr("tools.brokers.external.LAST_BOARD_FILE", tmp_path / "board.json")
+    monkeypatch.setattr("tools.brokers.kinds.external.LAST_BOARD_FILE", tmp_path / "board.json")
     monkeypatch.setenv("RABBITMQ_MANAGEMENT_URL", shared_node.management_url)
     with own_vhost(shared_node, tmp_path) as kit:
         monkeypatch.setenv("RABBITMQ_URL", kit.url)

@@ -12,7 +12,7 @@ from tests.support.kit import Kit
 from tests.support.lesson_reader import LESSONS, PANEL, PICTURES, WAIT_S, Reader
 from tests.support.mail_server import MailServer
 from tests.support.waiting import wait_until
-from tools.brokers.node import new_node
+from tools.brokers.private.node import new_node
 
 pytestmark = [
     pytest.mark.heavy(reason="it repeats every lesson in a second browser"),

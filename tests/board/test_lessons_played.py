@@ -20,7 +20,7 @@ from tests.support.lesson_reader import LESSONS, PICTURES, SETTLED, WAIT_S, Read
 from tests.support.mail_server import MailServer
 from tests.support.paths import ROOT
 from tests.support.waiting import wait_until
-from tools.brokers.node import new_node
+from tools.brokers.private.node import new_node
 
 # The class, and the experiments that show what a version of RabbitMQ may change
 ON_EVERY_VERSION = ("00", "02", "03", "04", "10")

@@ -23,7 +23,7 @@ from tools.board.deletion import QueueDeleter
 from tools.board.losses import MessageInventory
 from tools.board.scripts import Scripts
 from tools.board.validation import ConfirmationRequired
-from tools.brokers.node import new_node
+from tools.brokers.private.node import new_node
 from tools.trace.copies import MAX_COPIES_PER_QUEUE
 from tools.trace.entries import ClientProgram, Snapshot
 

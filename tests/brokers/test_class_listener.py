@@ -6,9 +6,9 @@ import pytest
 
 from terminal.config import KitError
 from tests.support.teacher import ROOM, teachers_computer
-from tools.brokers import compose
-from tools.brokers.node import Node
-from tools.brokers.probes import answers_amqp
+from tools.brokers.control.probes import answers_amqp
+from tools.brokers.kinds import compose
+from tools.brokers.private.node import Node
 
 CLOSED = f"La clase está cerrada: el broker no contesta en {ROOM}"
 

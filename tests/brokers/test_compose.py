@@ -13,8 +13,9 @@ from tests.support.docker import fake_docker
 from tests.support.paths import ROOT
 from tests.support.settings import replace_folder
 from tests.support.waiting import wait_until
-from tools.brokers import accounts, compose
-from tools.brokers.node import MAX_OPEN_FILES, Node, new_node
+from tools.brokers.control import accounts
+from tools.brokers.kinds import compose
+from tools.brokers.private.node import MAX_OPEN_FILES, Node, new_node
 from tools.commands import doctor
 from tools.system.ports import free_port
 

@@ -11,8 +11,8 @@ from tests.support.docker import new_project_name, require_docker
 from tests.support.logins import EVERYWHERE, accepting
 from tests.support.paths import ROOT
 from tests.support.waiting import wait_until
-from tools.brokers.node import START_TIMEOUT_S, Node
-from tools.brokers.probes import answers_amqp
+from tools.brokers.control.probes import answers_amqp
+from tools.brokers.private.node import START_TIMEOUT_S, Node
 from tools.system import processes
 from tools.system.ports import can_connect, free_port
 

@@ -16,13 +16,13 @@ from tests.support.settings import replace_folder
 from tests.support.teacher import ROOM, teachers_computer
 from tests.support.waiting import wait_until
 from tools.board import interception
-from tools.brokers import compose
-from tools.brokers.compose import ComposeBroker
-from tools.brokers.external import ExternalBroker
-from tools.brokers.local import LocalBroker
-from tools.brokers.management import AdminClient
-from tools.brokers.node import Node
-from tools.brokers.probes import answers_amqp
+from tools.brokers.control.management import AdminClient
+from tools.brokers.control.probes import answers_amqp
+from tools.brokers.kinds import compose
+from tools.brokers.kinds.compose import ComposeBroker
+from tools.brokers.kinds.external import ExternalBroker
+from tools.brokers.kinds.local import LocalBroker
+from tools.brokers.private.node import Node
 from tools.classroom import access
 from tools.system.ports import can_connect
 from tools.wire.relay import Relay
@@ -143,7 +143,7 @@ def test_broker_up_adds_a_third_login_and_changes_no_account_of_somebody_else(te
 
 
 def test_a_broker_that_is_not_the_kits_gets_no_account(kit, tmp_path, monkeypatch):
-    monkeypatch.setattr("tools.brokers.node.LOCAL_NODE", tmp_path / "none")
+    monkeypatch.setattr("tools.brokers.private.node.LOCAL_NODE", tmp_path / "none")
     monkeypatch.setattr(compose, "STATE", tmp_path)
     monkeypatch.setattr("tools.environment.enter", lambda yes: None)
     assert "solo crea cuentas en los suyos" in broker_up(kit, "user", "pass")

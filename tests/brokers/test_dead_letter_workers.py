@@ -16,7 +16,7 @@ from tests.support.kit import Kit, own_vhost
 from tests.support.nodes import relayed
 from tests.support.users import ordinary_user
 from tests.support.waiting import wait_until
-from tools.brokers.node import new_node
+from tools.brokers.private.node import new_node
 
 pytestmark = pytest.mark.also_on_rabbitmq("3.10", "4.2", reason="each version fails in its own way")
 RETRY_QUEUE = "email_queue.retry.300ms"

@@ -13,8 +13,8 @@ from tests.support.student_programs import solution, stage_solution, starter
 from tests.support.waiting import wait_until
 from tests.support.without_rabbitmq import KIT_TEST, PYTEST, KitWithoutRabbitMQ
 from tools.brokers import discovery
-from tools.brokers.base import NoBroker
-from tools.brokers.container import Container
+from tools.brokers.kinds.base import NoBroker
+from tools.brokers.kinds.container import Container
 from tools.commands import build, grade
 from tools.judge import brokers
 from tools.system import processes

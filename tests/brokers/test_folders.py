@@ -16,9 +16,10 @@ from tests.support.nodes import port_for_broker_up
 from tests.support.paths import ROOT, copy_packages
 from tests.support.smoke import wait_for_statistics
 from tests.support.waiting import wait_until
-from tools.brokers import node_folder, readiness
-from tools.brokers.node import Node, new_node
-from tools.brokers.node_errors import NodeError
+from tools.brokers import readiness
+from tools.brokers.control.node_errors import NodeError
+from tools.brokers.private import node_folder
+from tools.brokers.private.node import Node, new_node
 from tools.system import processes
 from tools.system.ports import is_free
 

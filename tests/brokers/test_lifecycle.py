@@ -13,10 +13,11 @@ from tests.support.docker import WITHOUT_COMPOSE, fake_docker
 from tests.support.kit import Kit
 from tests.support.nodes import port_for_broker_up
 from tests.support.waiting import wait_until
-from tools.brokers import compose, node
-from tools.brokers.base import NoBroker
-from tools.brokers.compose import DockerProblem
-from tools.brokers.probes import answers_amqp
+from tools.brokers.control.probes import answers_amqp
+from tools.brokers.kinds import compose
+from tools.brokers.kinds.base import NoBroker
+from tools.brokers.kinds.compose import DockerProblem
+from tools.brokers.private import node
 from tools.commands import broker
 from tools.system.ports import free_port, is_free
 

@@ -9,10 +9,10 @@ from contextlib import ExitStack, nullcontext
 import pytest
 
 from tests.support.paths import ROOT
-from tools.brokers import erlang, node, node_ports, node_setup
-from tools.brokers.node import Node, new_node
-from tools.brokers.node_errors import NodeError, PortTaken
-from tools.brokers.probes import answers_amqp
+from tools.brokers.control.node_errors import NodeError, PortTaken
+from tools.brokers.control.probes import answers_amqp
+from tools.brokers.private import erlang, node, node_ports, node_setup
+from tools.brokers.private.node import Node, new_node
 from tools.system.ports import PORT_BLOCK_SIZE, free_port, is_free
 
 
@@ -137,7 +137,7 @@ def test_a_node_may_open_more_files_than_the_terminal_of_a_mac(soft, hard, expec
     server.chmod(0o755)
     program = f"""if True:
         import resource
-        from tools.brokers import node
+        from tools.brokers.private import node
         resource.setrlimit(resource.RLIMIT_NOFILE, ({soft}, {hard}))
         node.find_server = lambda: {str(server)!r}
         node.Node({str(tmp_path / "node")!r})._spawn().wait()

@@ -3,7 +3,7 @@
 import os
 import zipfile
 
-from tools.brokers import portable
+from tools.brokers.private import portable
 from tools.system import dotenv_file
 
 

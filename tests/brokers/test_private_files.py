@@ -9,8 +9,8 @@ import pytest
 
 from terminal.config import KitError
 from tests.support.settings import replace_folder
-from tools.brokers import node as nodes
-from tools.brokers.node_folder import runtime_folder
+from tools.brokers.private import node as nodes
+from tools.brokers.private.node_folder import runtime_folder
 from tools.system import dotenv_file
 from tools.system.files import write_private_file
 

@@ -8,8 +8,8 @@ from common.publishing.channel import ConfirmedChannel
 from terminal.urls import BrokerUrl
 from tests.support.kit import own_vhost
 from tests.support.waiting import wait_until
-from tools.brokers.node import new_node
-from tools.brokers.node_setup import MAX_COUNT_AGE_MS
+from tools.brokers.private.node import new_node
+from tools.brokers.private.node_setup import MAX_COUNT_AGE_MS
 
 DEFAULT_TICK_S = 5
 # Makes each of the next four writes to the log of the quorum queues take longer than a short tick.

@@ -11,7 +11,7 @@ from terminal.management import ManagementClient
 from tests.support.kit import Kit, succeeded
 from tests.support.teacher import channel, classroom, teachers_computer, up
 from tests.support.waiting import wait_until
-from tools.brokers.sync_channel import Refused
+from tools.brokers.control.sync_channel import Refused
 from tools.classroom import definitions, store
 from tools.classroom.accounts import Student, distinct_names
 from tools.classroom.definitions import SIZE_POLICY

@@ -26,14 +26,14 @@ from tests.support.teacher import ROOM, channel, classroom, teachers_computer, u
 from tests.support.users import NO_API
 from tests.support.waiting import wait_until
 from tools.board.classroom import _display_names_by_user
-from tools.brokers import node
-from tools.brokers.accounts import update_course_accounts
-from tools.brokers.base import NoBroker
-from tools.brokers.class_listener import MAX_CLASS_MESSAGE_BYTES
+from tools.brokers.control.accounts import update_course_accounts
+from tools.brokers.control.node_errors import OldData
+from tools.brokers.control.probes import known_faults
 from tools.brokers.demo_queues import IsolationError
-from tools.brokers.local import LocalBroker
-from tools.brokers.node_errors import OldData
-from tools.brokers.probes import known_faults
+from tools.brokers.kinds.base import NoBroker
+from tools.brokers.kinds.local import LocalBroker
+from tools.brokers.private import node
+from tools.brokers.private.class_listener import MAX_CLASS_MESSAGE_BYTES
 from tools.brokers.vhosts import isolated_url
 from tools.classroom import access, accounts, network, passwords, roster, status, store
 from tools.classroom.definitions import MAX_CONNECTIONS, MAX_QUEUES, SIZE_POLICY

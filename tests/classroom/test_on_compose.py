@@ -15,9 +15,10 @@ from tests.support.settings import replace_folder
 from tests.support.teacher import ROOM, channel, classroom, up
 from tests.support.waiting import wait_until
 from tools import environment
-from tools.brokers import compose, node
-from tools.brokers.management import AdminClient
-from tools.brokers.probes import answers_amqp
+from tools.brokers.control.management import AdminClient
+from tools.brokers.control.probes import answers_amqp
+from tools.brokers.kinds import compose
+from tools.brokers.private import node
 from tools.classroom import access, network, store
 from tools.system import shell
 from tools.system.ports import can_connect, free_port

@@ -17,7 +17,7 @@ from tests.support.smoke import beside_a_team, definitions, wait_for_statistics
 from tests.support.users import ordinary_user
 from tests.support.waiting import wait_until
 from tools.brokers import readiness
-from tools.brokers.compose import DockerProblem
+from tools.brokers.kinds.compose import DockerProblem
 from tools.commands import doctor
 from tools.system.ports import free_port
 

@@ -9,7 +9,7 @@ import pytest
 from tests.support.docker import fake_docker
 from tests.support.without_rabbitmq import KIT_TEST, PYTEST, KitWithoutRabbitMQ
 from tools.brokers import discovery, for_tests
-from tools.brokers.base import NoBroker
+from tools.brokers.kinds.base import NoBroker
 from tools.commands.test import ensure_server
 from tools.system.packages import InstallError
 
@@ -67,7 +67,7 @@ def test_a_path_or_a_choosing_option_also_reaches_the_slow_tests(
 
 
 def test_any_option_that_kit_py_passes_on_also_reaches_the_slow_tests(copy):
-    with (copy.folder / "tools/brokers/install.py").open("a", encoding="utf-8") as file:
+    with (copy.folder / "tools/brokers/private/install.py").open("a", encoding="utf-8") as file:
         print("def find_server(): return Path('installed')", file=file)
     code, _, printed = copy.run(*KIT_TEST, "--", "--collect-only")
     assert code == 0 and "test_slow" in printed, printed

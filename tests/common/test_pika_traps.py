@@ -17,7 +17,7 @@ from ecomarket import CONSUMERS, events
 from tests.support.fault_proxy import Proxy
 from tests.support.paths import ROOT
 from tests.support.waiting import wait_until
-from tools.brokers.sync_channel import Returned
+from tools.brokers.control.sync_channel import Returned
 
 PUBLISHER, LOYALTY = "events_publisher_levels.py", "loyalty_consumer_simple.py"
 SETUP = "setup_queues.py"

@@ -10,7 +10,7 @@ from tests.faults.scene import Scene
 from tests.support.kit import Kit
 from tests.support.nodes import perhaps_relayed
 from tests.support.waiting import wait_until
-from tools.brokers.node import Node
+from tools.brokers.private.node import Node
 from tools.system.ports import free_port
 
 COOKIE = "three-nodes-of-one-test"

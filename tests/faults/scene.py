@@ -15,7 +15,7 @@ from tests.faults.account import Account
 from tests.support.kit import Kit
 from tests.support.running import Running
 from tests.support.waiting import wait_until
-from tools.brokers.node_setup import MAX_COUNT_AGE_MS
+from tools.brokers.private.node_setup import MAX_COUNT_AGE_MS
 
 FAILPOINTS = Path(__file__).with_name("failpoints.py")
 SCRIPTS = {"email": "email_consumer_simple.py", "loyalty": "loyalty_consumer_simple.py",

@@ -12,7 +12,7 @@ from terminal.broker.greeting import read_greeting
 from tests.faults.cluster import Cluster, make_leader, observe_from, queues, scene_on
 from tests.faults.scene import DRAIN_S, ENDLESS
 from tests.support.waiting import wait_until
-from tools.brokers.node import Node
+from tools.brokers.private.node import Node
 
 pytestmark = pytest.mark.heavy("3.10", reason="three nodes keep a core busy for many minutes")
 

@@ -14,9 +14,9 @@ from pathlib import Path
 from tests.guards.guard import Guard, areas, guards_of
 from tests.guards.trial import CAUGHT, trials_on
 from tests.support.nodes import SharedNode
+from tools.brokers.control.node_errors import NodeError
 from tools.brokers.for_tests import create_shared_node_folder
-from tools.brokers.node import Node, new_node
-from tools.brokers.node_errors import NodeError
+from tools.brokers.private.node import Node, new_node
 from tools.commands.test import SHARED_NODE
 
 

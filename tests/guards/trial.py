@@ -15,7 +15,7 @@ from xml.etree import ElementTree
 from tests.guards.guard import Guard
 from tests.support.paths import ROOT, write_module
 from tests.support.releases import NOT_SOURCE
-from tools.brokers.node import Node
+from tools.brokers.private.node import Node
 from tools.commands.test import SHARED_NODE
 from tools.system import processes
 

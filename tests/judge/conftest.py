@@ -7,7 +7,8 @@ import pytest
 
 from tests.support.grading import rows, write
 from tests.support.other_languages import class_path, node
-from tools.brokers import compose, discovery
+from tools.brokers import discovery
+from tools.brokers.kinds import compose
 from tools.commands import grade
 from tools.judge import brokers
 from tools.judge.hand_in import guard

@@ -17,7 +17,7 @@ from tests.support.nodes import skip_before_rabbitmq_4_3
 from tests.support.refusals import SETUP
 from tests.support.smoke import beside_a_team, smoke, vhost_of
 from tests.support.waiting import wait_until
-from tools.brokers.sync_channel import Refused
+from tools.brokers.control.sync_channel import Refused
 
 
 @pytest.fixture

@@ -8,7 +8,7 @@ from common.errors import BrokerUnavailable
 from terminal.broker.greeting import read_greeting
 from terminal.sentences.problems import sentence
 from tests.support.kit import own_vhost
-from tools.brokers.node import new_node
+from tools.brokers.private.node import new_node
 
 pytestmark = pytest.mark.only_on_rabbitmq("4.2", "4.3", reason="3.10 lacks the setting")
 REFUSES = "deprecated_features.permit.transient_nonexcl_queues = false\n"

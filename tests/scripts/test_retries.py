@@ -12,7 +12,7 @@ import pytest
 from common import exchange
 from ecomarket import events
 from tests.support.waiting import wait_until
-from tools.brokers.sync_channel import Refused
+from tools.brokers.control.sync_channel import Refused
 
 LOYALTY = "loyalty_consumer_simple.py"
 NAMES = ("email", "loyalty", "analytics")

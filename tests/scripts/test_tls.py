@@ -15,7 +15,7 @@ from terminal.sentences.problems import sentence
 from tests.support.certificates import certificates
 from tests.support.kit import Kit
 from tests.support.waiting import wait_until
-from tools.brokers.node import Node
+from tools.brokers.private.node import Node
 from tools.system.ports import can_connect, free_port
 
 PUBLISHER, EMAIL = "events_publisher_levels.py", "email_consumer_simple.py"

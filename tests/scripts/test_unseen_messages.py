@@ -22,7 +22,7 @@ from tests.support.refusals import SETUP
 from tests.support.smoke import smoke
 from tests.support.waiting import wait_until
 from tools.brokers import demo_queues
-from tools.brokers.sync_channel import Refused
+from tools.brokers.control.sync_channel import Refused
 from tools.classroom.accounts import Student
 from tools.classroom.status import fetch_student_statuses
 from tools.trace.listing import fetch_topology

@@ -11,7 +11,7 @@ from tests.faults.cluster import Cluster
 from tests.support.certificates import certificates
 from tests.support.kit import own_vhost
 from tests.support.smoke import beside_a_team, smoke, vhost_of
-from tools.brokers.node import new_node
+from tools.brokers.private.node import new_node
 from tools.system.ports import free_port
 
 pytestmark = pytest.mark.slow

@@ -19,7 +19,9 @@ BOARD = """if True:
     from pathlib import Path
 
     import kit
-    from tools.brokers import compose, discovery as broker, external, node
+    from tools.brokers.kinds import compose, external
+    from tools.brokers import discovery as broker
+    from tools.brokers.private import node
 
     node.LOCAL_NODE = Path(sys.argv.pop(1))
     compose.STATE = Path("none")

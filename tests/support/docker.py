@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from tools.brokers.container import image_name
+from tools.brokers.kinds.container import image_name
 from tools.system.shell import failure_of
 
 # Behaves like Debian's package docker.io, which has no compose plugin.

@@ -26,8 +26,8 @@ from ecomarket import CONSUMERS, events
 from tests.support.paths import ROOT
 from tests.support.running import Running
 from tests.support.waiting import WAIT_S, wait_until
-from tools.brokers.node import Node
-from tools.brokers.sync_channel import SyncChannel
+from tools.brokers.control.sync_channel import SyncChannel
+from tools.brokers.private.node import Node
 from tools.system.supervisor import kill_all
 
 PATIENCE_S = 0.2

@@ -17,7 +17,7 @@ import pytest
 
 from tests.support.paths import ROOT
 from tests.support.running import Running
-from tools.brokers.install import find_server
+from tools.brokers.private.install import find_server
 
 TEACHER = "198.18.0.1"  # from the range reserved for tests (RFC 2544)
 NOT_COPIED = ".*", "tests", "benchmarks", "build", "__pycache__"

@@ -7,7 +7,7 @@ from pika.exceptions import AMQPError
 
 from terminal.management import ManagementClient
 from terminal.urls import BrokerUrl
-from tools.brokers.sync_channel import SyncChannel
+from tools.brokers.control.sync_channel import SyncChannel
 
 EVERYWHERE = {"AMQP", "management"}
 COURSE = [("user", "pass"), ("ecomarket_user", "ecomarket_password")]

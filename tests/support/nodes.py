@@ -11,10 +11,10 @@ import pytest
 from terminal.broker.greeting import read_greeting
 from terminal.config.url_parts import MANAGEMENT_PORT
 from terminal.management import PORT_OFFSET
-from tools.brokers.container import Container
-from tools.brokers.install import find_server
-from tools.brokers.node import Node
-from tools.brokers.rabbitmqctl import CTL_TIMEOUT_S, run_ctl
+from tools.brokers.control.rabbitmqctl import CTL_TIMEOUT_S, run_ctl
+from tools.brokers.kinds.container import Container
+from tools.brokers.private.install import find_server
+from tools.brokers.private.node import Node
 from tools.commands.test import SHARED_CONTAINER, SHARED_NODE
 from tools.system.ports import PORTS, free_port, is_free
 from tools.wire.relay import Relay

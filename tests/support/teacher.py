@@ -12,9 +12,10 @@ import pytest
 from tests.support.kit import Kit, succeeded
 from tests.support.settings import replace_folder
 from tools import environment
-from tools.brokers import compose, node
-from tools.brokers.node import new_node
-from tools.brokers.sync_channel import SyncChannel
+from tools.brokers.control.sync_channel import SyncChannel
+from tools.brokers.kinds import compose
+from tools.brokers.private import node
+from tools.brokers.private.node import new_node
 from tools.classroom import network, store
 
 ROOM = "127.0.0.2"  # its address in the classroom's network

@@ -39,7 +39,7 @@ def test_native(own_kit): pass
 """
 # These definitions are added to the end of the copy's files, so they hold in every process.
 MACHINE = {
-    "tools/brokers/install.py": "def find_server(): return None",
+    "tools/brokers/private/install.py": "def find_server(): return None",
     "tools/system/packages.py": "has_apt = has_brew = lambda: False",
     "tools/system/dev_tools.py": "def install(*_): pass",
     "tools/commands/test.py": "WORKERS = QUICK_WORKERS = 1; COMPILED = ()",

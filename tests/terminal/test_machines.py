@@ -17,9 +17,10 @@ from tests.support.kit import Kit
 from tests.support.paths import ROOT, copy_packages
 from tests.support.refusals import EMAIL, SETUP, assert_refused
 from tests.support.settings import replace_folder
-from tools.brokers import compose, node
-from tools.brokers.node_errors import NodeError
-from tools.brokers.probes import known_faults
+from tools.brokers.control.node_errors import NodeError
+from tools.brokers.control.probes import known_faults
+from tools.brokers.kinds import compose
+from tools.brokers.private import node
 from tools.system import shell
 from tools.system.ports import free_port
 

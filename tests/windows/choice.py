@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.running import SILENT
-from tools.brokers.node import find_server
+from tools.brokers.private.node import find_server
 
 MARKER = re.compile(r"\bmark\.(only_on_)?windows\(")
 

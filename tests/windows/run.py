@@ -26,7 +26,7 @@ NOT_COPIED = ".git", ".venv", ".state", ".env", "*_cache", "__pycache__", "node_
 
 def on_linux(*arguments: str) -> int:
     from tools.brokers.for_tests import create_shared_node_folder
-    from tools.brokers.node import new_node
+    from tools.brokers.private.node import new_node
     from tools.commands.test import SHARED_NODE
 
     with tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as folder:

@@ -12,9 +12,10 @@ from tests.support.kit import Kit
 from tests.support.paths import ROOT
 from tests.support.refusals import DEAD, EMAIL, SETUP, assert_refused
 from tests.support.waiting import wait_until
-from tools.brokers import discovery, node, portable
-from tools.brokers.class_listener import MAX_CLASS_MESSAGE_BYTES
-from tools.brokers.node_errors import NodeError
+from tools.brokers import discovery
+from tools.brokers.control.node_errors import NodeError
+from tools.brokers.private import node, portable
+from tools.brokers.private.class_listener import MAX_CLASS_MESSAGE_BYTES
 from tools.judge.hand_in.run_command import split_command
 from tools.judge.harness.program import ProgramUnderTest
 from tools.system import processes

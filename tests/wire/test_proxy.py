@@ -4,7 +4,7 @@ import pika
 
 from terminal.urls import BrokerUrl
 from tests.support.waiting import wait_until
-from tools.brokers.sync_channel import SyncChannel
+from tools.brokers.control.sync_channel import SyncChannel
 from tools.wire.proxy import AmqpProxy
 
 QUEUE = "loyalty_queue"

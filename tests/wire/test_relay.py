@@ -29,7 +29,7 @@ from tests.support.kit import Kit, succeeded
 from tests.support.nodes import relayed
 from tests.support.paths import ROOT
 from tests.support.waiting import WAIT_S, wait_until
-from tools.brokers import sync_channel
+from tools.brokers.control import sync_channel
 from tools.system.ports import can_connect
 from tools.system.processes import new_process_group_options
 from tools.wire import relay_process

@@ -13,8 +13,8 @@ from terminal.management import segment
 from terminal.urls import endpoints
 from tools.board.interception import BrokerInterceptor
 from tools.board.log import Log
-from tools.brokers import health
-from tools.brokers.management import AdminClient, NotFound
+from tools.brokers.control import health
+from tools.brokers.control.management import AdminClient, NotFound
 from tools.classroom import status, store
 from tools.classroom.accounts import Student
 from tools.classroom.status import StudentStatus

@@ -13,7 +13,7 @@ from terminal import console
 from common.exchange import DEAD_LETTER_QUEUE
 from ecomarket.scripts import VIEW_SCRIPTS
 from terminal.management import ManagementClient, segment
-from tools.brokers.base import Broker
+from tools.brokers.kinds.base import Broker
 
 CLOSE_REASON = "el tablero se pone delante del broker"  # sent as an HTTP header, so ASCII only
 EPHEMERAL_PREFIX = "amq.gen-"  # of a queue that is deleted with its connection

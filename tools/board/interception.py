@@ -15,10 +15,10 @@ from http.client import HTTPException
 from terminal.config import KitError
 from terminal.urls import BrokerUrl
 from tools.board import earlier_connections
-from tools.brokers.base import Broker, url_with_password_placeholder
+from tools.brokers.control.health import HealthCheck, HealthStatus
 from tools.brokers.discovery import configured_url, find_for_board
-from tools.brokers.health import HealthCheck, HealthStatus
-from tools.brokers.local import LocalBroker
+from tools.brokers.kinds.base import Broker, url_with_password_placeholder
+from tools.brokers.kinds.local import LocalBroker
 from tools.system.wait import wait_until
 from tools.wire.events import BrokerBack, BrokerGone, WireEvent
 from tools.wire.relay import Relay

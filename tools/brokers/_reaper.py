@@ -12,7 +12,7 @@ from pathlib import Path
 
 
 def remove_node(folder: str) -> None:
-    from tools.brokers.node import START_TIMEOUT_S, Node
+    from tools.brokers.private.node import START_TIMEOUT_S, Node
     from tools.system.wait import wait_until
 
     if Path(folder, "ports.json").exists():
@@ -23,7 +23,7 @@ def remove_node(folder: str) -> None:
 
 
 def remove_container(name: str) -> None:
-    from tools.brokers.container import Container
+    from tools.brokers.kinds.container import Container
 
     Container(name).remove()
 

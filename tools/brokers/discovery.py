@@ -27,16 +27,17 @@ from terminal.broker.greeting import read_greeting
 from terminal.config import KitError, ScriptSettings
 from terminal.sentences.problems import sentence
 from terminal.urls import BrokerUrl, masked
-from tools.brokers import compose, portable
-from tools.brokers.base import Broker, NoBroker, url_for_display
-from tools.brokers.compose import ComposeBroker
-from tools.brokers.external import ExternalBroker, load_board_endpoints
-from tools.brokers.health import is_broker_answering
-from tools.brokers.install import find_server, install_rabbitmq
-from tools.brokers.local import LocalBroker
-from tools.brokers.management import resolve_management_url
-from tools.brokers.node import local_node, new_node, refuse_stray_node
-from tools.brokers.probes import answers_amqp
+from tools.brokers.control.health import is_broker_answering
+from tools.brokers.control.management import resolve_management_url
+from tools.brokers.control.probes import answers_amqp
+from tools.brokers.kinds import compose
+from tools.brokers.kinds.base import Broker, NoBroker, url_for_display
+from tools.brokers.kinds.compose import ComposeBroker
+from tools.brokers.kinds.external import ExternalBroker, load_board_endpoints
+from tools.brokers.kinds.local import LocalBroker
+from tools.brokers.private import portable
+from tools.brokers.private.install import find_server, install_rabbitmq
+from tools.brokers.private.node import local_node, new_node, refuse_stray_node
 from tools.brokers.vhosts import isolated_url
 from tools.system.packages import has_apt, has_brew
 from tools.system.piped_input import piped_line

@@ -11,12 +11,13 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 from terminal import console
-from tools.brokers import compose, discovery
-from tools.brokers.base import NoBroker
-from tools.brokers.container import Container, temporary_container
-from tools.brokers.install import find_server
-from tools.brokers.node import Node, new_node
-from tools.brokers.node_errors import NodeError
+from tools.brokers import discovery
+from tools.brokers.control.node_errors import NodeError
+from tools.brokers.kinds import compose
+from tools.brokers.kinds.base import NoBroker
+from tools.brokers.kinds.container import Container, temporary_container
+from tools.brokers.private.install import find_server
+from tools.brokers.private.node import Node, new_node
 
 RAM_DISK_FOLDER = Path("/dev/shm")  # Linux has it
 MIN_FREE_BYTES = 2 * 1024**3  # a container, or a machine with little memory, has less there

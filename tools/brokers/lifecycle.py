@@ -8,13 +8,20 @@ import os
 from terminal import config, console
 from terminal.config import KitError
 from terminal.urls import BrokerUrl, masked
-from tools.brokers import accounts, compose, discovery
-from tools.brokers.base import Broker, NoBroker, url_for_display, url_with_password_placeholder
+from tools.brokers import discovery
+from tools.brokers.control import accounts
+from tools.brokers.control.health import refuses_login
+from tools.brokers.control.management import resolve_management_url
 from tools.brokers.discovery import MANAGED, configured_url, find_broker
-from tools.brokers.health import refuses_login
-from tools.brokers.local import LocalBroker, start_local_broker
-from tools.brokers.management import resolve_management_url
-from tools.brokers.node import POLL_S, local_node, stray_node
+from tools.brokers.kinds import compose
+from tools.brokers.kinds.base import (
+    Broker,
+    NoBroker,
+    url_for_display,
+    url_with_password_placeholder,
+)
+from tools.brokers.kinds.local import LocalBroker, start_local_broker
+from tools.brokers.private.node import POLL_S, local_node, stray_node
 from tools.system.wait import wait_until
 
 THAW_TIMEOUT_S = 10

@@ -26,7 +26,7 @@ from terminal.management import ALL_PERMISSIONS, API_ERRORS, ManagementClient, s
 from terminal.urls import BrokerUrl, masked
 from tools.brokers import demo_queues
 from tools.brokers.demo_queues import IsolationError
-from tools.brokers.node import HTTP_TIMEOUT_S
+from tools.brokers.private.node import HTTP_TIMEOUT_S
 
 NAME = re.compile("kit-demo-[0-9a-f]{8}")
 DESCRIPTION = "Creado por kit.py demo, que lo borra"  # it proves that a demo made the vhost

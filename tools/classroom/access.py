@@ -8,16 +8,17 @@ from urllib.parse import urlsplit
 from terminal import cli, config, console
 from terminal.config import KitError, ScriptSettings
 from terminal.urls import LOCAL_HOSTS, BrokerUrl, endpoints, url_host
-from tools.brokers import compose, lifecycle
-from tools.brokers.accounts import GUEST_HASH_PARAMETER
-from tools.brokers.base import Broker, NoBroker
-from tools.brokers.compose import ComposeBroker
+from tools.brokers import lifecycle
+from tools.brokers.control.accounts import GUEST_HASH_PARAMETER
+from tools.brokers.control.health import is_broker_answering
+from tools.brokers.control.management import AdminClient
 from tools.brokers.discovery import Source, find_broker
-from tools.brokers.external import ExternalBroker
-from tools.brokers.health import is_broker_answering
-from tools.brokers.local import LocalBroker, start_local_broker
-from tools.brokers.management import AdminClient
-from tools.brokers.node import local_node
+from tools.brokers.kinds import compose
+from tools.brokers.kinds.base import Broker, NoBroker
+from tools.brokers.kinds.compose import ComposeBroker
+from tools.brokers.kinds.external import ExternalBroker
+from tools.brokers.kinds.local import LocalBroker, start_local_broker
+from tools.brokers.private.node import local_node
 from tools.classroom.network import choose_host_for_students
 from tools.classroom.passwords import generate_password
 from tools.classroom.store import Classroom

@@ -13,7 +13,7 @@ from common.connection import connect
 from common.plumbing.waiting import breakable, in_background
 from terminal.config import KitError, ScriptSettings
 from terminal.urls import BrokerUrl
-from tools.brokers.management import AdminClient
+from tools.brokers.control.management import AdminClient
 from tools.classroom.progress import with_progress
 from tools.classroom.store import Classroom
 

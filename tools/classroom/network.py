@@ -15,7 +15,7 @@ from pathlib import Path
 
 from terminal import cli
 from terminal.config import KitError
-from tools.brokers.node import local_node
+from tools.brokers.private.node import local_node
 from tools.system.shell import output_of
 
 # Interfaces of containers, virtual machines, VPNs and tethered phones, and the loopback.

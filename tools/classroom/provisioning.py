@@ -10,7 +10,7 @@ from terminal.broker.safe_deletion import POLICY_NAME
 from terminal.config import CLASS_VHOST, KitError
 from terminal.management import segment
 from terminal.urls import endpoints
-from tools.brokers.management import AdminClient
+from tools.brokers.control.management import AdminClient
 from tools.classroom import store
 from tools.classroom.access import ClassroomBroker
 from tools.classroom.accounts import TEACHER, Student, assign_accounts

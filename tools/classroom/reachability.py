@@ -12,7 +12,7 @@ from contextlib import suppress
 from terminal import cli, config, console
 from terminal.config.url_parts import MANAGEMENT_PORT
 from terminal.urls import AMQP_PORTS, BrokerUrl
-from tools.brokers.probes import answers_amqp
+from tools.brokers.control.probes import answers_amqp
 
 CONNECT_TIMEOUT_S = 5
 

@@ -7,7 +7,7 @@ from typing import Any
 
 from admin.queues import transit
 from common import exchange
-from tools.brokers.management import AdminClient
+from tools.brokers.control.management import AdminClient
 from tools.classroom.accounts import Student
 
 MANY_UNACKED = 200  # the default prefetch of the kit's consumers

@@ -12,7 +12,7 @@ from pika.exceptions import AMQPError
 
 from terminal import cli, config, console
 from terminal.sentences.causes import describe
-from tools.brokers.base import NoBroker
+from tools.brokers.kinds.base import NoBroker
 from tools.judge import brokers
 from tools.judge.display import JUDGED_AS_COURSE_NOTICE, print_evidence
 from tools.judge.hand_in import run_command, source_code

@@ -10,10 +10,10 @@ from terminal.broker.greeting import read_greeting, require_quorum_queues
 from terminal.config import KitError, ScriptSettings
 from terminal.urls import BrokerUrl
 from tools.brokers import discovery, lifecycle
-from tools.brokers.base import Broker, NoBroker, warn_if_classroom_closed
-from tools.brokers.local import LocalBroker
-from tools.brokers.management import AdminClient
-from tools.brokers.probes import known_faults
+from tools.brokers.control.management import AdminClient
+from tools.brokers.control.probes import known_faults
+from tools.brokers.kinds.base import Broker, NoBroker, warn_if_classroom_closed
+from tools.brokers.kinds.local import LocalBroker
 from tools.classroom import access, network, provisioning, roster, status, store
 from tools.classroom.access import ClassroomBroker
 from tools.classroom.accounts import Student, distinct_names

@@ -23,17 +23,18 @@ from terminal.broker.greeting import Greeting, read_greeting, speaks_tls
 from terminal.sentences import moved_venv
 from terminal.urls import LOCAL_HOSTS, BrokerUrl
 from tools import environment
-from tools.brokers import compose, portable
-from tools.brokers.compose import DockerProblem
-from tools.brokers.install import find_server
-from tools.brokers.node import local_node, refuse_stray_node
-from tools.brokers.node_errors import NodeError
-from tools.brokers.probes import (
+from tools.brokers.control.node_errors import NodeError
+from tools.brokers.control.probes import (
     RENEW_CERTIFICATE,
     answers_amqp,
     certificate_expiry_warning,
     known_faults,
 )
+from tools.brokers.kinds import compose
+from tools.brokers.kinds.compose import DockerProblem
+from tools.brokers.private import portable
+from tools.brokers.private.install import find_server
+from tools.brokers.private.node import local_node, refuse_stray_node
 from tools.system.packages import has_apt, has_brew
 from tools.system.ports import can_connect
 

@@ -17,10 +17,10 @@ from terminal.broker.greeting import require_quorum_queues
 from terminal.config import ROOT, KitError
 from terminal.namesakes import PACKAGES
 from tools.brokers import discovery
-from tools.brokers.base import NoBroker
-from tools.brokers.container import Container
 from tools.brokers.for_tests import new_shared_broker
-from tools.brokers.node import Node
+from tools.brokers.kinds.base import NoBroker
+from tools.brokers.kinds.container import Container
+from tools.brokers.private.node import Node
 from tools.commands.reach import changed_files, find_affected_tests, find_tests
 from tools.system import dev_tools
 

@@ -9,14 +9,15 @@ from terminal import config, console
 from common import connection
 from terminal.broker.class_vhost import at_home, in_class
 from terminal.urls import BrokerUrl, masked
-from tools.brokers import compose, discovery
-from tools.brokers.base import NoBroker
-from tools.brokers.container import Container, temporary_container
+from tools.brokers import discovery
+from tools.brokers.control.node_errors import NodeError
 from tools.brokers.discovery import Source
-from tools.brokers.install import find_server
-from tools.brokers.node import new_node
-from tools.brokers.node_errors import NodeError
-from tools.brokers.node_setup import MAX_COUNT_AGE_MS
+from tools.brokers.kinds import compose
+from tools.brokers.kinds.base import NoBroker
+from tools.brokers.kinds.container import Container, temporary_container
+from tools.brokers.private.install import find_server
+from tools.brokers.private.node import new_node
+from tools.brokers.private.node_setup import MAX_COUNT_AGE_MS
 from tools.judge.challenges.scenarios import CHALLENGES
 from tools.judge.vhost.sandbox import DisposableBroker
 

@@ -20,7 +20,7 @@ from terminal.broker.greeting import Greeting, read_greeting
 from terminal.config import ScriptSettings
 from terminal.management import API_ERRORS, ManagementClient, segment
 from terminal.urls import BrokerUrl, url_host
-from tools.brokers.probes import RENEW_CERTIFICATE, certificate_expiry_warning
+from tools.brokers.control.probes import RENEW_CERTIFICATE, certificate_expiry_warning
 from tools.smoke import cluster, diagnosis
 from tools.smoke.round_trip import QUEUE_EXPIRES_S, RETRY_DELAY_S, RoundTrip
 

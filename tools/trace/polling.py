@@ -20,8 +20,8 @@ from common.plumbing.channels import Channel
 from common.plumbing.parameters import parameters
 from common.plumbing.refusals import LOST
 from terminal.config import ScriptSettings
-from tools.brokers.health import BOARD_CONNECTION_NAME
-from tools.brokers.sync_channel import DECLARE_TIMEOUT_S
+from tools.brokers.control.health import BOARD_CONNECTION_NAME
+from tools.brokers.control.sync_channel import DECLARE_TIMEOUT_S
 from tools.trace import sentences
 from tools.trace.listing import fetch_topology, probe_topology
 from tools.trace.topology import Topology

@@ -9,7 +9,7 @@ from pika.exceptions import AMQPChannelError, AMQPError
 
 from common.exchange import topology
 from terminal.sentences.causes import describe
-from tools.brokers.node_errors import NodeError
+from tools.brokers.control.node_errors import NodeError
 from tools.judge.challenges.rules import HINTS, RULES, check_rules, is_run_inconclusive
 from tools.judge.challenges.scenarios import (
     CHALLENGES,

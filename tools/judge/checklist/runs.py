@@ -16,7 +16,7 @@ from pika.spec import Basic, Exchange
 from common.exchange import EXCHANGE
 from common.plumbing.parameters import parameters
 from terminal.urls import BrokerUrl, masked
-from tools.brokers.sync_channel import SyncChannel
+from tools.brokers.control.sync_channel import SyncChannel
 from tools.judge.hand_in.guard import Guard
 from tools.judge.hand_in.isolation import IsolatedCopy
 from tools.judge.hand_in.launches import list_launches

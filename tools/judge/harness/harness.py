@@ -22,7 +22,7 @@ from common import exchange
 from common.plumbing.parameters import parameters
 from ecomarket import events
 from terminal.urls import BrokerUrl
-from tools.brokers.sync_channel import Refused, SyncChannel
+from tools.brokers.control.sync_channel import Refused, SyncChannel
 from tools.judge.hand_in import working_copy
 from tools.judge.hand_in.address import NODE_URL_ADVICE, URL_ADVICE
 from tools.judge.hand_in.guard import Guard, runs_node

@@ -7,7 +7,7 @@ from collections.abc import Callable
 
 from pika.exceptions import AMQPChannelError
 
-from tools.brokers.sync_channel import Refused
+from tools.brokers.control.sync_channel import Refused
 from tools.judge.harness.harness import Harness, ProgramEnded
 from tools.judge.harness.history import POINTS_PER_EVENT, ScenarioEvent
 from tools.judge.results import Violation

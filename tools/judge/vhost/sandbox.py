@@ -22,7 +22,7 @@ from ecomarket import CONSUMERS
 from terminal.broker.safe_deletion import delete_queues
 from terminal.management import ALL_PERMISSIONS, ManagementClient
 from terminal.urls import BrokerUrl
-from tools.brokers.sync_channel import SyncChannel
+from tools.brokers.control.sync_channel import SyncChannel
 from tools.judge.vhost.declarations import DeclarationTracker
 from tools.judge.vhost.prefixing_proxy import PrefixingProxy
 from tools.system.wait import wait_until

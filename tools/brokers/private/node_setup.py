@@ -5,9 +5,9 @@ import socket
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
-from tools.brokers import erlang, portable
-from tools.brokers.node_folder import breaks_disk_monitor, erlang_cookie_folder
-from tools.brokers.node_ports import NodePorts
+from tools.brokers.private import erlang, portable
+from tools.brokers.private.node_folder import breaks_disk_monitor, erlang_cookie_folder
+from tools.brokers.private.node_ports import NodePorts
 from tools.system.files import write_private_file
 
 WINDOWS = os.name == "nt"

@@ -15,7 +15,7 @@ from terminal import config
 from common import connection
 from terminal.broker.greeting import AMQP_HEADER
 from terminal.urls import BrokerUrl
-from tools.brokers.probes import answers_amqp
+from tools.brokers.control.probes import answers_amqp
 
 ANSWER_TIMEOUT_S = 0.7  # a broker that takes longer counts as frozen
 # Windows takes two seconds to refuse a connection.

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from terminal import console
-from tools.brokers import epmd, portable
+from tools.brokers.private import epmd, portable
 from tools.system.packages import (
     apt_install,
     has_brew,

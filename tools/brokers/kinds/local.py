@@ -6,12 +6,12 @@ from terminal import cli, console
 from terminal.config import KitError
 from terminal.management import PORT_OFFSET
 from terminal.urls import AMQP_PORTS, BrokerUrl
-from tools.brokers import accounts
-from tools.brokers import node as nodes
-from tools.brokers.base import Broker, NoBroker, default_guest_login
-from tools.brokers.node import Node, local_node, refuse_stray_node
-from tools.brokers.node_errors import MovedData, OldData
-from tools.brokers.probes import answers_amqp
+from tools.brokers.control import accounts
+from tools.brokers.control.node_errors import MovedData, OldData
+from tools.brokers.control.probes import answers_amqp
+from tools.brokers.kinds.base import Broker, NoBroker, default_guest_login
+from tools.brokers.private import node as nodes
+from tools.brokers.private.node import Node, local_node, refuse_stray_node
 from tools.system.ports import free_port
 
 RECLAIM_TIMEOUT_S = 10

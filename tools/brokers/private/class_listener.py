@@ -5,9 +5,10 @@ from collections.abc import Callable
 from pathlib import Path
 
 from terminal.config import KitError
-from tools.brokers import erlang, known_logins
-from tools.brokers.node_errors import PortTaken
-from tools.brokers.node_ports import NodePorts
+from tools.brokers.control import known_logins
+from tools.brokers.control.node_errors import PortTaken
+from tools.brokers.private import erlang
+from tools.brokers.private.node_ports import NodePorts
 from tools.system.files import read_or_empty
 
 CLASS_LISTENER = Path(__file__).with_name("class_listener.erl")

@@ -8,7 +8,7 @@ from typing import NoReturn
 from terminal import console
 from terminal.config import ROOT, KitError
 from terminal.urls import BrokerUrl
-from tools.brokers.base import Broker
+from tools.brokers.kinds.base import Broker
 from tools.system.files import write_private_file
 from tools.system.ports import free_port
 

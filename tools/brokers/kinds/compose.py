@@ -19,12 +19,12 @@ from terminal import config, console
 from terminal.config import KitError
 from terminal.config.url_parts import MANAGEMENT_PORT
 from terminal.urls import AMQP_PORTS, BrokerUrl
-from tools.brokers import accounts, known_logins
-from tools.brokers.base import Broker, default_guest_login
-from tools.brokers.management import resolve_management_url
-from tools.brokers.node import POLL_S, START_TIMEOUT_S
-from tools.brokers.probes import answers_amqp
-from tools.brokers.rabbitmqctl import run_ctl
+from tools.brokers.control import accounts, known_logins
+from tools.brokers.control.management import resolve_management_url
+from tools.brokers.control.probes import answers_amqp
+from tools.brokers.control.rabbitmqctl import run_ctl
+from tools.brokers.kinds.base import Broker, default_guest_login
+from tools.brokers.private.node import POLL_S, START_TIMEOUT_S
 from tools.system.files import read_or_empty
 from tools.system.ports import can_connect, free_port, is_local_address
 from tools.system.shell import failure_of, output_of

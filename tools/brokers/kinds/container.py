@@ -11,11 +11,16 @@ from http.client import HTTPException
 
 from terminal import config, console
 from terminal.management import ManagementClient
-from tools.brokers.compose import CHECK_TIMEOUT_S, PULL_TIMEOUT_S
-from tools.brokers.node import HTTP_TIMEOUT_S, MAX_OPEN_FILES, START_TIMEOUT_S, STOP_TIMEOUT_S
-from tools.brokers.node_errors import NodeError
-from tools.brokers.node_setup import MAX_COUNT_AGE_MS, TRANSIENT_QUEUES
-from tools.brokers.probes import answers_amqp
+from tools.brokers.control.node_errors import NodeError
+from tools.brokers.control.probes import answers_amqp
+from tools.brokers.kinds.compose import CHECK_TIMEOUT_S, PULL_TIMEOUT_S
+from tools.brokers.private.node import (
+    HTTP_TIMEOUT_S,
+    MAX_OPEN_FILES,
+    START_TIMEOUT_S,
+    STOP_TIMEOUT_S,
+)
+from tools.brokers.private.node_setup import MAX_COUNT_AGE_MS, TRANSIENT_QUEUES
 from tools.brokers.reaping import start_reaper
 from tools.system import processes
 from tools.system.files import read_or_empty

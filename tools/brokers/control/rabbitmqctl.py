@@ -4,7 +4,7 @@ import subprocess
 from collections.abc import Sequence
 
 from terminal import config
-from tools.brokers.node_errors import NodeError
+from tools.brokers.control.node_errors import NodeError
 from tools.system.shell import command_line
 
 CTL_TIMEOUT_S = 120

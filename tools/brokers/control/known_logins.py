@@ -8,7 +8,7 @@ from collections.abc import Callable, Collection
 from common.errors import BrokerRefuses, BrokerUnavailable
 from terminal.config import KitError
 from terminal.urls import BrokerUrl
-from tools.brokers import accounts
+from tools.brokers.control import accounts
 
 
 def ensure_no_default_logins(

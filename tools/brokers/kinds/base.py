@@ -8,7 +8,7 @@ from abc import ABC, abstractmethod
 from terminal import cli, console
 from terminal.config import KitError
 from terminal.urls import BrokerUrl, masked
-from tools.brokers.probes import answers_amqp
+from tools.brokers.control.probes import answers_amqp
 from tools.system.ports import is_local_address
 
 

@@ -4,8 +4,8 @@ import json
 from contextlib import suppress
 from pathlib import Path
 
-from tools.brokers import epmd, erlang
-from tools.brokers.node_errors import NodeError, PortTaken
+from tools.brokers.control.node_errors import NodeError, PortTaken
+from tools.brokers.private import epmd, erlang
 from tools.system.files import write_private_file
 from tools.system.ports import free_port, is_free
 from tools.system.wait import wait_until

@@ -24,21 +24,27 @@ from terminal import console
 from terminal.config import ROOT
 from terminal.management import ManagementClient
 from terminal.urls import BrokerUrl
-from tools.brokers import epmd
-from tools.brokers.class_listener import ClassListener
-from tools.brokers.install import find_server
-from tools.brokers.node_errors import MovedData, NodeError, PortTaken, error_class, first_error
-from tools.brokers.node_folder import (
+from tools.brokers.control.node_errors import (
+    MovedData,
+    NodeError,
+    PortTaken,
+    error_class,
+    first_error,
+)
+from tools.brokers.control.probes import answers_amqp
+from tools.brokers.control.rabbitmqctl import CTL_TIMEOUT_S, run_ctl
+from tools.brokers.private import epmd
+from tools.brokers.private.class_listener import ClassListener
+from tools.brokers.private.install import find_server
+from tools.brokers.private.node_folder import (
     breaks_restart,
     find_previous_location,
     has_wildcard_syntax,
     runtime_folder,
     update_stored_paths,
 )
-from tools.brokers.node_ports import NodePorts
-from tools.brokers.node_setup import WINDOWS, NodeSetup
-from tools.brokers.probes import answers_amqp
-from tools.brokers.rabbitmqctl import CTL_TIMEOUT_S, run_ctl
+from tools.brokers.private.node_ports import NodePorts
+from tools.brokers.private.node_setup import WINDOWS, NodeSetup
 from tools.brokers.reaping import start_reaper
 from tools.system import processes
 from tools.system.files import make_private, read_or_empty, write_private_file

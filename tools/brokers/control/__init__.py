@@ -1,0 +1,1 @@
+"""Ask a running broker, or change its accounts, whoever has started it."""

@@ -1,0 +1,1 @@
+"""The kinds of broker that a command can use."""
