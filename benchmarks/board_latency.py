@@ -37,7 +37,7 @@ from tools.board.server import Server
 from tools.brokers.private.node import new_node
 from tools.system.dev_tools import find_browser, has_driver
 from tools.system.wait import wait_until
-from tools.trace.entries import Snapshot
+from tools.trace.log.entries import Snapshot
 
 ENTRIES = 30
 EVENTS = 400  # per round

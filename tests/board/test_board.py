@@ -27,8 +27,8 @@ from tools.board.scripts import Scripts
 from tools.brokers.control.probes import answers_amqp
 from tools.brokers.control.sync_channel import SyncChannel
 from tools.brokers.private.node import new_node
-from tools.trace.clients import Processes
-from tools.trace.entries import Snapshot
+from tools.trace.log.entries import Snapshot
+from tools.trace.state.clients import Processes
 from tools.wire.events import Opened, Published, TrafficCounted, WireEvent
 
 pytestmark = pytest.mark.any_broker

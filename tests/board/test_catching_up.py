@@ -11,7 +11,7 @@ import pytest
 from tests.support.browser import EMAIL, box, expect, has_totals, on_board
 from tests.support.waiting import wait_until
 from tests.support.written_board import WrittenBoard, WrittenLog
-from tools.trace.entries import as_json
+from tools.trace.log.entries import as_json
 
 EVENTS = 40
 # Each redraw of a moment asks for its picture, and each reading of the log goes through between().

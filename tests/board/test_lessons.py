@@ -15,7 +15,7 @@ from tools.lessons import excerpts, page, parser, waiting
 from tools.lessons.conditions import KEYWORDS, ConditionChecker
 from tools.lessons.player import StepPlayer
 from tools.lessons.progress import Progress
-from tools.trace.entries import (
+from tools.trace.log.entries import (
     DEAD,
     DONE,
     PUBLISHED,

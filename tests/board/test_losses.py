@@ -24,8 +24,8 @@ from tools.board.losses import MessageInventory
 from tools.board.scripts import Scripts
 from tools.board.validation import ConfirmationRequired
 from tools.brokers.private.node import new_node
-from tools.trace.copies import MAX_COPIES_PER_QUEUE
-from tools.trace.entries import ClientProgram, Snapshot
+from tools.trace.log.entries import ClientProgram, Snapshot
+from tools.trace.state.copies import MAX_COPIES_PER_QUEUE
 
 QUEUE = "analytics_queue"  # no consumer reads it in these tests
 RETRY = "loyalty_queue.retry.300ms"

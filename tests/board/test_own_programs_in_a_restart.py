@@ -12,7 +12,7 @@ from ecomarket.events import decode
 from tests.support.board_process import Board
 from tests.support.browser import PROJECTOR, box, check_layout, expect, has_totals
 from tests.support.own_programs import Student
-from tools.trace.copies import MAX_COPIES_PER_QUEUE
+from tools.trace.state.copies import MAX_COPIES_PER_QUEUE
 
 pytestmark = pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated")
 

@@ -7,7 +7,7 @@ import pytest
 from tests.support.browser import box, expect
 from tests.support.written_board import WrittenBoard, WrittenLog, write_acks
 from tools.board import log as board_log
-from tools.trace.entries import RestartLosses
+from tools.trace.log.entries import RestartLosses
 
 EVENTS = 40  # enough to fill a small log
 

@@ -12,7 +12,7 @@ from tests.support.board_client import Page
 from tools.board import log
 from tools.board.log import Log
 from tools.board.server import MAX_BODY_BYTES, SOCKET_TIMEOUT_S, Server
-from tools.trace.entries import DONE, HELD, QUEUED, Snapshot, Step, as_json
+from tools.trace.log.entries import DONE, HELD, QUEUED, Snapshot, Step, as_json
 
 pytestmark = [
     pytest.mark.any_broker,

@@ -10,12 +10,12 @@ from tests.support.names import queues_of
 from tests.support.waiting import wait_until
 from tests.support.written_board import WrittenBoard, WrittenLog, write_acks
 from tools.board import log as board_log
-from tools.trace.entries import LOST, as_json
+from tools.trace.log.entries import LOST, as_json
 
 EVENTS = 40
 LOYALTY = "Consumidores de loyalty_queue"
 SMALL_LOG = "from tools.board import log; log.MAX_BYTES = 60_000"
-FEW_COPIES = "from tools.trace import copies; copies.{} = 15"
+FEW_COPIES = "from tools.trace.state import copies; copies.{} = 15"
 
 
 def open_board(kit, page, more: str, *consumers: str) -> Board:

@@ -34,7 +34,7 @@ from tools.judge.stages.grading import StageJudge
 from tools.judge.stages.hints import REASONS, format_risk_warning, format_warning
 from tools.judge.vhost.declarations import DeclarationTracker
 from tools.system.ports import free_port
-from tools.trace import risks
+from tools.trace.log import risks
 
 pytestmark = [
     pytest.mark.slow,

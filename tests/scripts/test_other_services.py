@@ -18,7 +18,7 @@ from tests.support.desk import Desk
 from tests.support.refusals import assert_refused
 from tests.support.waiting import wait_until
 from tests.support.watched_broker import watched
-from tools.trace.entries import DEAD, GONE, QUEUED
+from tools.trace.log.entries import DEAD, GONE, QUEUED
 
 QUEUE, OWN = "orders.billing", "billing.dead"
 ORDER = b'{"id": 7, "total": 10}'

@@ -25,7 +25,7 @@ from tools.brokers import demo_queues
 from tools.brokers.control.sync_channel import Refused
 from tools.classroom.accounts import Student
 from tools.classroom.status import fetch_student_statuses
-from tools.trace.listing import fetch_topology
+from tools.trace.polls.listing import fetch_topology
 
 RETRY = "loyalty_queue.retry.300ms"
 OLD = "points_queue"  # It has left CONSUMERS.

@@ -4,7 +4,7 @@ from ecomarket import CONSUMERS
 from tools.board.actions import Actions
 from tools.board.log import Log
 from tools.board.scripts import Scripts
-from tools.trace.clients import Processes
+from tools.trace.state.clients import Processes
 from tools.wire.events import Opened
 
 

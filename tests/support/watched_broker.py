@@ -6,8 +6,8 @@ from dataclasses import replace
 from terminal.urls import BrokerUrl
 from tests.support.nodes import relayed
 from tests.support.waiting import wait_until
-from tools.trace.entries import LEAVING, Snapshot, Step
 from tools.trace.live import LiveTracker
+from tools.trace.log.entries import LEAVING, Snapshot, Step
 
 
 class Board:

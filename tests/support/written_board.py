@@ -14,7 +14,7 @@ from ecomarket import CONSUMERS
 from terminal.config import KitError
 from tools.board.log import Log, LogRecord
 from tools.board.server import Server
-from tools.trace.entries import LEAVING, ClientProgram, LogEntry, Queue, Snapshot, Step
+from tools.trace.log.entries import LEAVING, ClientProgram, LogEntry, Queue, Snapshot, Step
 
 DELAYS_S = (5.0, 30.0, 120.0)
 

@@ -4,8 +4,8 @@ from dataclasses import dataclass
 from math import inf
 
 from tests.support.written_wire import WrittenWire
-from tools.trace.entries import GONE, LOST, SURVIVED, UNKNOWN
-from tools.trace.topology import BrokerQueue, Topology
+from tools.trace.log.entries import GONE, LOST, SURVIVED, UNKNOWN
+from tools.trace.vhost.topology import BrokerQueue, Topology
 from tools.wire.events import Message
 
 SEEDS = 400

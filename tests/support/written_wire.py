@@ -4,10 +4,10 @@ from terminal import config
 from common.exchange import DEAD_LETTER_QUEUE, EXCHANGE
 from ecomarket import CONSUMERS, events
 from tests.support.kit import failed_headers
-from tools.trace.entries import Snapshot, Step
-from tools.trace.polling import LISTING_DELAY_S, QueueCounts
-from tools.trace.topology import Topology, build_assumed_topology
+from tools.trace.log.entries import Snapshot, Step
+from tools.trace.polls.polling import LISTING_DELAY_S, QueueCounts
 from tools.trace.tracker import MessageTracker
+from tools.trace.vhost.topology import Topology, build_assumed_topology
 from tools.wire.events import (
     Confirmed,
     ConnectionClosed,

@@ -11,8 +11,8 @@ from terminal.management import segment
 from terminal.urls import BrokerUrl
 from tests.support.waiting import wait_until
 from tests.support.watched_broker import watched
-from tools.trace import listing
-from tools.trace.entries import DEAD, DONE, GONE, HELD, LOST, PUBLISHED, QUEUED
+from tools.trace.log.entries import DEAD, DONE, GONE, HELD, LOST, PUBLISHED, QUEUED
+from tools.trace.polls import listing
 
 # These tests use BlockingConnection, as RabbitMQ's tutorials do. Only it supports transactions.
 pytestmark = pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated")

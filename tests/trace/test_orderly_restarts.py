@@ -15,8 +15,8 @@ from tests.support.written_restarts import (
     wire_with_retry_queue,
 )
 from tests.support.written_wire import WrittenWire
-from tools.trace.entries import LOST, SURVIVED, UNKNOWN, RestartLosses
-from tools.trace.polling import QueueCounts
+from tools.trace.log.entries import LOST, SURVIVED, UNKNOWN, RestartLosses
+from tools.trace.polls.polling import QueueCounts
 from tools.wire.events import BrokerBack, BrokerGone, Message, Published
 
 

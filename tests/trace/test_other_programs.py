@@ -12,7 +12,7 @@ from tests.support.running import Running
 from tests.support.waiting import wait_until
 from tests.support.watched_broker import watched
 from tests.support.written_wire import WrittenWire, event_message
-from tools.trace.entries import (
+from tools.trace.log.entries import (
     DEAD,
     DONE,
     DUPLICATE,
@@ -25,8 +25,8 @@ from tools.trace.entries import (
     UNKNOWN,
     WAITING,
 )
-from tools.trace.topology import Binding, BrokerQueue, Topology
 from tools.trace.tracker import TOPOLOGY_TIMEOUT_S
+from tools.trace.vhost.topology import Binding, BrokerQueue, Topology
 from tools.wire.events import ConsumerCancelled, Message, Published, TopologyChanged
 
 pytestmark = pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated")

@@ -7,8 +7,8 @@ import pytest
 
 from common import exchange
 from tests.support.waiting import wait_until
-from tools.trace import polling
-from tools.trace.topology import BrokerQueue, Topology
+from tools.trace.polls import polling
+from tools.trace.vhost.topology import BrokerQueue, Topology
 
 
 @pytest.mark.slow

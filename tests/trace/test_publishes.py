@@ -7,7 +7,7 @@ import pytest
 from tests.support.waiting import wait_until
 from tests.support.watched_broker import watched
 from tests.support.written_wire import WrittenWire, event_message, failed_copy
-from tools.trace.entries import (
+from tools.trace.log.entries import (
     AWAITING_CONFIRM,
     CONFIRM_NOT_REQUESTED,
     CONFIRMED,
@@ -19,7 +19,7 @@ from tools.trace.entries import (
     RETURNED,
     UNANSWERED,
 )
-from tools.trace.publishes import MAX_LATEST_PUBLISHES
+from tools.trace.state.publisher_totals import MAX_LATEST_PUBLISHES
 from tools.wire.events import Returned
 
 

@@ -5,8 +5,8 @@ from dataclasses import replace
 import pytest
 
 from tests.support.written_wire import event_message
-from tools.trace.messages import format_body_preview, parse_failure_headers, summarize_event
-from tools.trace.redaction import hide_secrets
+from tools.trace.log.messages import format_body_preview, parse_failure_headers, summarize_event
+from tools.trace.log.redaction import hide_secrets
 
 
 @pytest.mark.parametrize(

@@ -6,7 +6,7 @@ import pytest
 from pika.exceptions import ChannelClosedByBroker, NackError, UnroutableError
 
 from tests.support.waiting import WAIT_S, wait_until
-from tools.trace import risks
+from tools.trace.log import risks
 
 pytestmark = [
     pytest.mark.slow,

@@ -17,8 +17,8 @@ from tests.support.written_restarts import (
     wire_with_retry_queue,
 )
 from tests.support.written_wire import WrittenWire
-from tools.trace.entries import GONE, LOST, SURVIVED, UNKNOWN, RestartLosses
-from tools.trace.topology import BrokerQueue, Topology
+from tools.trace.log.entries import GONE, LOST, SURVIVED, UNKNOWN, RestartLosses
+from tools.trace.vhost.topology import BrokerQueue, Topology
 from tools.wire.events import BrokerBack, BrokerGone, Message, Published, TopologyChanged
 
 
@@ -320,7 +320,7 @@ def test_a_restart_has_no_counts_if_something_was_published_between_them(ready, 
 
 @pytest.mark.parametrize("ending", ["cut", "stop", "kill"])
 def test_generated_restarts_get_no_wrong_verdict(ending, monkeypatch):
-    monkeypatch.setattr("tools.trace.copies.MAX_COPIES_PER_QUEUE", 6)
+    monkeypatch.setattr("tools.trace.state.copies.MAX_COPIES_PER_QUEUE", 6)
     seen = set()
     for seed in range(SEEDS):
         draw = random.Random(seed)

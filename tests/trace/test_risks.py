@@ -17,9 +17,10 @@ from tests.support.written_wire import WrittenWire
 from tools.judge.stages import catalog
 from tools.judge.stages.skeleton import SKELETONS
 from tools.lessons import parser
-from tools.trace import clients, links, process, refusals, risk_list, risks
-from tools.trace.entries import DONE, LOST, UNKNOWN, WAITING, Exchange, Queue
-from tools.trace.topology import Binding, BrokerQueue, Topology
+from tools.trace.log import refusals, risks
+from tools.trace.log.entries import DONE, LOST, UNKNOWN, WAITING, Exchange, Queue
+from tools.trace.state import clients, links, process, risk_list
+from tools.trace.vhost.topology import Binding, BrokerQueue, Topology
 from tools.wire.events import (
     BrokerBack,
     BrokerGone,

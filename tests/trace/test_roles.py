@@ -8,8 +8,8 @@ from terminal import config
 from common import exchange
 from common.dead_letters import LOCK_QUEUE
 from common.exchange import DEAD_LETTER_QUEUE
-from tools.trace import listing
-from tools.trace.topology import Binding, BrokerQueue, Topology
+from tools.trace.polls import listing
+from tools.trace.vhost.topology import Binding, BrokerQueue, Topology
 
 
 def listed(kit):

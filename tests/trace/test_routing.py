@@ -9,8 +9,8 @@ import pytest
 
 from tests.support.random_topology import ODD_VALUES, PLAIN_VALUES, RandomTopology
 from tests.support.waiting import wait_until
-from tools.trace import listing
-from tools.trace.topology import Binding, BrokerQueue, Topology, UnknownRoute
+from tools.trace.polls import listing
+from tools.trace.vhost.topology import Binding, BrokerQueue, Topology, UnknownRoute
 
 SEEDS = int(os.environ.get("KIT_ROUTING_SEEDS", "20"))  # After a change to the model, try 1000.
 MESSAGES = 25  # For each topology.

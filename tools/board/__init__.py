@@ -35,7 +35,7 @@ To add a button, put its label, key and request in page/actions.js, and its hand
 actions.Actions. The two forms that publish are in page/index.html and page/buttons.js. List the key
 in docs/estudiantes/tablero.md. A new question needs a row in tests/board/test_questions.py.
 
-To add an explanation of what happens to a message, write a function in tools/trace/sentences.py.
-Call it where the copy changes state: in publishing.py, in deliveries.py (which includes acks), or
-in inference.py (what the broker does by itself).
+To add an explanation of what happens to a message, write a function in trace/log/sentences.py.
+Call it where the copy changes state, in trace/handlers/: in publishing.py, in deliveries.py (which
+includes acks), or in inference.py (what the broker does by itself).
 """

@@ -12,7 +12,7 @@ from terminal.broker.class_vhost import refuse_in_class
 from terminal.config import KitError, ScriptSettings
 from tools.board.consent import ConsentTracker
 from tools.board.validation import Request
-from tools.trace.deliveries import BOARD_NAME
+from tools.trace.handlers.deliveries import BOARD_NAME
 
 NAME_OPTION = urlencode({"client_properties": {"connection_name": BOARD_NAME}})
 

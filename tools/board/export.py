@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any
 
 from ecomarket import CONSUMERS
-from tools.trace.entries import LogEntry, as_json
+from tools.trace.log.entries import LogEntry, as_json
 
 PAGE_DIR = Path(__file__).parent / "page"
 STYLESHEET_LINK = re.compile(r'<link rel="stylesheet" href="([^"]+)">')

@@ -6,7 +6,7 @@ page/forgotten.js goes on from these counts when the page's own log is full.
 from collections import Counter
 from typing import Any
 
-from tools.trace.entries import GONE, HELD, LOST, ClientProgram, LogEntry, Snapshot, Step
+from tools.trace.log.entries import GONE, HELD, LOST, ClientProgram, LogEntry, Snapshot, Step
 
 MAX_COUNTS = 2_000  # Each temporary queue adds some, so they need a limit.
 

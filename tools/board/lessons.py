@@ -33,7 +33,7 @@ from tools.lessons.parser import Lesson, LessonStep
 from tools.lessons.player import StepPlayer, StepStatus, use_venv_python
 from tools.lessons.progress import Progress
 from tools.system.wait import wait_until
-from tools.trace.entries import LogEntry, Snapshot, Step
+from tools.trace.log.entries import LogEntry, Snapshot, Step
 
 SETUP_TIMEOUT_S = 30
 EMPTY_TIMEOUT_S = 5  # for the tracker to notice that the deleted messages are gone

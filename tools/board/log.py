@@ -12,7 +12,7 @@ from dataclasses import dataclass, replace
 
 from terminal.config import EXCHANGE
 from tools.board.forgotten import Forgotten
-from tools.trace.entries import LEAVING, LogEntry, Snapshot, Step
+from tools.trace.log.entries import LEAVING, LogEntry, Snapshot, Step
 
 MAX_BYTES = 16_000_000  # of JSON: about 20 s at 100 events per second
 MAX_RETAINED_STEPS = 5_000  # live copies whose last step is retained after its eviction

@@ -21,8 +21,8 @@ from terminal.ownership import Probe
 from tools.board import queues
 from tools.board.queues import UNKNOWN_ID
 from tools.system.wait import wait_until
-from tools.trace.copies import MAX_COPIES_PER_QUEUE
-from tools.trace.entries import HELD, LEAVING, ClientProgram, LogEntry, Snapshot, Step
+from tools.trace.log.entries import HELD, LEAVING, ClientProgram, LogEntry, Snapshot, Step
+from tools.trace.state.copies import MAX_COPIES_PER_QUEUE
 
 TRACE_CATCH_UP_S = 3  # for the trace to catch up with messages that are moving
 STATISTICS_LAG_S = 10  # the management API may go on counting an unacked message for this long

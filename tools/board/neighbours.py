@@ -14,9 +14,9 @@ from terminal.urls import BrokerUrl
 from tools.board.consent import ConsentTracker
 from tools.board.log import Log
 from tools.board.validation import Request
-from tools.trace.entries import Snapshot
-from tools.trace.messages import MAX_NAME, clean_for_display
-from tools.trace.sentences import format_list
+from tools.trace.log.entries import Snapshot
+from tools.trace.log.messages import MAX_NAME, clean_for_display
+from tools.trace.log.sentences import format_list
 
 MAX_LISTED_QUEUES = 8  # queues in the question
 MAX_LISTED_BINDINGS = 2  # bindings in the reply to «Publicar»

@@ -10,7 +10,7 @@ from terminal.config import ScriptSettings
 from terminal.ownership import DeclareAllOrNone, Probe, declarations
 from tools.board.validation import MAX_EVENTS
 from tools.system.wait import wait_until
-from tools.trace.messages import summarize_event
+from tools.trace.log.messages import summarize_event
 from tools.wire.channels import PartialMessage
 from tools.wire.relay_process import MAX_BODY_BYTES
 

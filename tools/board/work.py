@@ -17,7 +17,7 @@ from ecomarket.events import stored
 from ecomarket.scripts import CONSUMER_SCRIPTS
 from ecomarket.state.sqlite_uri import sqlite_uri
 from tools.board.validation import MAX_EVENTS
-from tools.trace.messages import MAX_NAME, clean_for_display
+from tools.trace.log.messages import MAX_NAME, clean_for_display
 
 QUEUES_BY_SCRIPT = {script: CONSUMERS[consumer] for consumer, script in CONSUMER_SCRIPTS.items()}
 PUBLISHER_SCRIPTS = ("events_publisher_levels", "simulate_fail_publisher", "users_service")

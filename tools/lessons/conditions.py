@@ -27,9 +27,9 @@ from tools.lessons.spelling import (
     quote,
     unrecognized_text_error,
 )
-from tools.trace import entries
-from tools.trace.copies import MAX_COPIES_PER_QUEUE
-from tools.trace.entries import LogEntry, Snapshot, Step
+from tools.trace.log import entries
+from tools.trace.log.entries import LogEntry, Snapshot, Step
+from tools.trace.state.copies import MAX_COPIES_PER_QUEUE
 
 # The keywords of a path in a lesson file. Most of them name a state of the message.
 STATE_KEYWORDS = {

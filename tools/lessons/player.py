@@ -16,7 +16,7 @@ from tools.lessons.conditions import ConditionChecker, queue_alias
 from tools.lessons.excerpts import RenderedExcerpt
 from tools.lessons.flowchart import FlowchartRow, hide_answer
 from tools.lessons.parser import Lesson, LessonTask
-from tools.trace.entries import DONE, LogEntry, Snapshot
+from tools.trace.log.entries import DONE, LogEntry, Snapshot
 
 BROKER_HINTS: dict[str, tuple[str, Action]] = {  # each with the action that resolves it
     "down": (

@@ -15,8 +15,8 @@ from tools.lessons.conditions import (
     ConditionChecker,
     queue_alias,
 )
-from tools.trace.entries import Snapshot
-from tools.trace.sentences import format_list
+from tools.trace.log.entries import Snapshot
+from tools.trace.log.sentences import format_list
 
 COUNT_SUBJECTS = {  # by the last word of a count's name
     "listos": "los mensajes listos en {queue}",

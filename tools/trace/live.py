@@ -9,10 +9,10 @@ from contextlib import contextmanager
 from common.exchange import topology
 from terminal.config import ScriptSettings
 from terminal.urls import BrokerUrl
-from tools.trace.entries import LogEntry
-from tools.trace.polling import BrokerPoller, QueueCounts
-from tools.trace.topology import Topology
+from tools.trace.log.entries import LogEntry
+from tools.trace.polls.polling import BrokerPoller, QueueCounts
 from tools.trace.tracker import MessageTracker
+from tools.trace.vhost.topology import Topology
 from tools.wire.events import (
     BrokerBack,
     ChannelClosed,

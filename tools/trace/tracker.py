@@ -6,18 +6,18 @@ from operator import attrgetter
 from typing import Any
 
 from common.exchange import retry_delay_s
-from tools.trace import risks, sentences
-from tools.trace._control_traffic import is_celery_control_event
-from tools.trace.copies import MessageCopy
-from tools.trace.deliveries import DeliveryTracker
-from tools.trace.entries import LOST, LogEntry
-from tools.trace.inference import BrokerReconciler
-from tools.trace.polling import QueueCounts
-from tools.trace.publishing import PublishTracker
-from tools.trace.refusals import BrokerRefusal
-from tools.trace.republishing import RepublishDetector
-from tools.trace.state import TrackerState
-from tools.trace.topology import DIRECT_REPLY_TO, Topology, UnknownRoute
+from tools.trace.handlers.deliveries import DeliveryTracker
+from tools.trace.handlers.inference import BrokerReconciler
+from tools.trace.handlers.publishing import PublishTracker
+from tools.trace.handlers.republishing import RepublishDetector
+from tools.trace.log import risks, sentences
+from tools.trace.log.entries import LOST, LogEntry
+from tools.trace.log.refusals import BrokerRefusal
+from tools.trace.polls.polling import QueueCounts
+from tools.trace.state.copies import MessageCopy
+from tools.trace.state.tracker_state import TrackerState
+from tools.trace.vhost.control_traffic import is_celery_control_event
+from tools.trace.vhost.topology import DIRECT_REPLY_TO, Topology, UnknownRoute
 from tools.wire import events
 from tools.wire.events import Published, TrafficCounted, WireEvent
 

@@ -1,8 +1,8 @@
 """The board's proxy. It starts relay_process.py, sends it commands, and decodes what it captures.
 
 The board's memory use is bounded however heavy the traffic is. The limits are MAX_PENDING for each
-channel (channels.py), those on remembered messages (trace/copies.py and trace/messages.py), and
-MAX_BYTES for the log (board/log.py).
+channel (channels.py), those on remembered messages (trace/state/copies.py and
+trace/log/messages.py), and MAX_BYTES for the log (board/log.py).
 """
 
 import hmac

@@ -14,7 +14,7 @@ const KINDS = new Map(Object.entries({
   failed: {look: "failed", one: "fallo", many: "fallos", past: "falló"},
   rejected: {look: "again", one: "rechazo", many: "rechazos", past: "rechazado"},
   interrupted: {look: "again", one: "volvió sin ack", many: "volvieron sin ack"},
-  // These are the values of PublishedMessage.answer in tools/trace/entries.py.
+  // These are the values of PublishedMessage.answer in tools/trace/log/entries.py.
   confirmed: {look: "done", one: "confirmado", many: "confirmados"},
   unasked: {look: "published", one: "enviado, sin confirmación", many: "enviados, sin confirmación"},
   committed: {look: "published", one: "en una transacción", many: "en transacciones"},

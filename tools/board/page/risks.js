@@ -1,4 +1,4 @@
-// The list «Dónde se pueden perder eventos». Its rules and sentences are in tools/trace/risks.py.
+// The list «Dónde se pueden perder eventos». Its rules and sentences are in tools/trace/log/risks.py.
 
 import {byId, make, setText} from "./dom.js";
 import {plural} from "./format.js";

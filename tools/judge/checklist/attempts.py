@@ -7,8 +7,8 @@ from typing import Any, NamedTuple
 
 from tools.judge.checklist.runs import Run, route
 from tools.judge.vhost.declarations import DeclarationTracker
-from tools.trace.dead_lettering import BROKER_HEADERS
-from tools.trace.topology import UnknownRoute
+from tools.trace.vhost.dead_lettering import BROKER_HEADERS
+from tools.trace.vhost.topology import UnknownRoute
 from tools.wire.events import Delivered, Message, Published, Settled
 
 

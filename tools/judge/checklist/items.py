@@ -12,7 +12,7 @@ from pika.spec import Exchange, Queue
 from common.exchange import DEAD_LETTER_QUEUE, EXCHANGE
 from tools.judge.checklist.attempts import Attempt, list_failing, list_held
 from tools.judge.checklist.runs import WORK_S, Run, route
-from tools.trace.topology import Topology
+from tools.trace.vhost.topology import Topology
 from tools.wire.events import ConsumerStarted, Delivered, Published
 
 YES, NO, UNCHECKED = "sí", "no", "sin comprobar"

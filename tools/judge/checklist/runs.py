@@ -24,7 +24,7 @@ from tools.judge.harness.load import LoadMeter
 from tools.judge.harness.program import ProgramUnderTest, find_last_words
 from tools.judge.vhost.sandbox import SharedVhost
 from tools.system.wait import wait_until
-from tools.trace.topology import Topology, UnknownRoute
+from tools.trace.vhost.topology import Topology, UnknownRoute
 from tools.wire.events import ConsumerStarted, Delivered, Message, Published, Settled, WireEvent
 
 TTL_DIVISOR = 20  # Retries of 5, 30 and 120 s then take 8 s. What is judged is the declared TTL.

@@ -10,8 +10,8 @@ from tools.judge.harness.harness import Harness
 from tools.judge.harness.tracking import build_trace_entries
 from tools.judge.results import Violation
 from tools.system import own_files
-from tools.trace.entries import EFFECT, FAILED, HELD, LEAVING, LOST, LogEntry, Snapshot, Step
-from tools.trace.messages import summarize_event
+from tools.trace.log.entries import EFFECT, FAILED, HELD, LEAVING, LOST, LogEntry, Snapshot, Step
+from tools.trace.log.messages import summarize_event
 
 # The kinds of journal entries that become steps, and their labels on the page
 LABELS = {"effect": "efecto", "call": "servicio", "claim": "dice"}

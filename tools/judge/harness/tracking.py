@@ -13,11 +13,11 @@ from common import exchange
 from tools.judge.harness.harness import Harness
 from tools.judge.harness.history import VHOST, BindingChanged
 from tools.judge.vhost.sandbox import QUEUE, PrivateVhost
-from tools.trace.entries import LogEntry
-from tools.trace.listing import fetch_topology
-from tools.trace.polling import QueueCounts
-from tools.trace.topology import Binding, BrokerQueue, Topology, build_assumed_topology
+from tools.trace.log.entries import LogEntry
+from tools.trace.polls.listing import fetch_topology
+from tools.trace.polls.polling import QueueCounts
 from tools.trace.tracker import MessageTracker
+from tools.trace.vhost.topology import Binding, BrokerQueue, Topology, build_assumed_topology
 from tools.wire.events import ConnectionClosed, Delivered, Published, WireEvent
 
 SNAPSHOT_INTERVAL_S = 0.1

@@ -3,7 +3,7 @@
 from typing import NamedTuple
 
 from tools.judge.results import Violation
-from tools.trace import risks
+from tools.trace.log import risks
 
 # The functions that hints name: in pika, and in amqplib. None is the skeleton's, which a program
 # may lack.
@@ -247,7 +247,7 @@ REASONS = {
     ),
 }
 
-# The warnings that the board gives too are in tools/trace/risks.py.
+# The warnings that the board gives too are in tools/trace/log/risks.py.
 WARNINGS = {
     "expires": "los mensajes de {queue} caducan, y el broker los borra sin que nadie los vea: quita"
     " la caducidad",

@@ -14,7 +14,7 @@ from tools.judge.harness.history import Delivery, RepublishedMessage, RunHistory
 from tools.judge.results import Violation
 from tools.judge.stages.hints import build_violation, format_risk_warning, format_warning
 from tools.judge.vhost.declarations import SERVER_NAMED_PREFIX
-from tools.trace import risks
+from tools.trace.log import risks
 
 MIN_DELAY_S = 0.5  # a retry that comes sooner counts as immediate
 MAX_HOLD_S = 2  # how long a program may keep a failed event while others wait

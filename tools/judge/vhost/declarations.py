@@ -9,8 +9,8 @@ from typing import Any
 from pika.spec import Exchange, Queue
 
 from common.exchange import EXCHANGE
-from tools.trace.roles import DEAD_LETTER_NAME
-from tools.trace.topology import Binding, BrokerQueue, Topology, UnknownRoute
+from tools.trace.vhost.roles import DEAD_LETTER_NAME
+from tools.trace.vhost.topology import Binding, BrokerQueue, Topology, UnknownRoute
 
 SERVER_NAMED_PREFIX = "amq.gen-"  # how the name of a queue begins if its client did not choose one
 

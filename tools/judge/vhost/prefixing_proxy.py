@@ -15,7 +15,7 @@ from pika.spec import Basic, Exchange, Queue
 from terminal.broker.safe_deletion import dead_letters_at_least_once
 from tools.judge.vhost._recovery import RecoveryTracker, is_recoverable
 from tools.judge.vhost.declarations import SERVER_NAMED_PREFIX
-from tools.trace.topology import DIRECT_REPLY_TO
+from tools.trace.vhost.topology import DIRECT_REPLY_TO
 from tools.wire.channels import field_as_text
 from tools.wire.events import WireEvent
 from tools.wire.proxy import CLOSE_METHODS, AmqpProxy, ProxiedConnection

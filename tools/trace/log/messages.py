@@ -14,7 +14,7 @@ from ecomarket import simulation
 from ecomarket.events import decode, id_of
 from ecomarket.formats.cloudevents import attributes_in
 from ecomarket.formats.fields import MalformedEvent
-from tools.trace.redaction import hide_secrets
+from tools.trace.log.redaction import hide_secrets
 from tools.wire.events import Message
 from tools.wire.relay_process import MAX_BODY_BYTES
 

@@ -6,11 +6,11 @@ The programs that have lost a message have an entry apart from those that only m
 from collections.abc import Callable, Iterator
 from typing import NamedTuple
 
-from tools.trace import risks, sentences
-from tools.trace.entries import MessageLossRisk
-from tools.trace.messages import MAX_NAME, clean_for_display
-from tools.trace.process import ClientProcess
-from tools.trace.topology import Topology
+from tools.trace.log import risks, sentences
+from tools.trace.log.entries import MessageLossRisk
+from tools.trace.log.messages import MAX_NAME, clean_for_display
+from tools.trace.state.process import ClientProcess
+from tools.trace.vhost.topology import Topology
 
 # A publisher may run for only a tenth of a second, and its author needs time to read its entries.
 FOLD_AFTER_S = 30.0

@@ -13,9 +13,9 @@ from ecomarket import CONSUMERS
 from terminal.config import ScriptSettings
 from terminal.management import ManagementClient, segment
 from terminal.urls import BrokerUrl
-from tools.trace import roles
-from tools.trace._control_traffic import is_celery_control_name
-from tools.trace.topology import (
+from tools.trace.vhost import roles
+from tools.trace.vhost.control_traffic import is_celery_control_name
+from tools.trace.vhost.topology import (
     UNKNOWN_EXCHANGE,
     Binding,
     BrokerQueue,

@@ -4,10 +4,10 @@ from collections import Counter
 from collections.abc import Collection, Iterator
 from itertools import count
 
-from tools.trace import risks, sentences
-from tools.trace.entries import ClientProgram
-from tools.trace.process import PUBLISHER, ClientProcess, add_if_new, consumer_label
-from tools.trace.topology import DIRECT_REPLY_TO
+from tools.trace.log import risks, sentences
+from tools.trace.log.entries import ClientProgram
+from tools.trace.state.process import PUBLISHER, ClientProcess, add_if_new, consumer_label
+from tools.trace.vhost.topology import DIRECT_REPLY_TO
 from tools.wire.events import (
     ChannelClosed,
     ConnectionClosed,

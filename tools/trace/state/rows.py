@@ -5,10 +5,10 @@ from collections.abc import Collection, Mapping
 from dataclasses import replace
 
 from terminal.config import EXCHANGE
-from tools.trace.entries import ClientProgram, Queue
-from tools.trace.links import dead_letters_to_kit_dlq
-from tools.trace.queue_names import GeneratedQueueLabeler
-from tools.trace.topology import DIRECT_REPLY_TO, Topology
+from tools.trace.log.entries import ClientProgram, Queue
+from tools.trace.state.links import dead_letters_to_kit_dlq
+from tools.trace.state.queue_names import GeneratedQueueLabeler
+from tools.trace.vhost.topology import DIRECT_REPLY_TO, Topology
 
 REDECLARE_INTERVAL_S = 12  # A consumer declares the retry queues that it uses at least this often.
 

@@ -9,12 +9,12 @@ from the message, from where it goes, and from who sends it.
 import re
 from collections.abc import Collection, Mapping
 
-from tools.trace import sentences
-from tools.trace.copies import DuplicateDetector, MessageCopy
-from tools.trace.entries import FAILED, GONE
-from tools.trace.messages import failed_in_queue, is_replayed_dead_letter, parse_failure_headers
-from tools.trace.process import ClientProcess
-from tools.trace.state import TrackerState
+from tools.trace.log import sentences
+from tools.trace.log.entries import FAILED, GONE
+from tools.trace.log.messages import failed_in_queue, is_replayed_dead_letter, parse_failure_headers
+from tools.trace.state.copies import DuplicateDetector, MessageCopy
+from tools.trace.state.process import ClientProcess
+from tools.trace.state.tracker_state import TrackerState
 from tools.wire.events import Delivered, Message, Published
 
 # Matches a header such as x-retry-count.

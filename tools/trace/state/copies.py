@@ -5,9 +5,9 @@ from collections.abc import Hashable, Mapping
 from dataclasses import dataclass, replace
 from itertools import count
 
-from tools.trace.entries import GONE, RoutingLink, Step
-from tools.trace.messages import MAX_NAME, EventSummary, clean_identifier, format_body_preview
-from tools.trace.process import ClientProcess
+from tools.trace.log.entries import GONE, RoutingLink, Step
+from tools.trace.log.messages import MAX_NAME, EventSummary, clean_identifier, format_body_preview
+from tools.trace.state.process import ClientProcess
 from tools.wire.events import Message
 
 # Messages beyond these limits appear only in their queue's count. Such a message gets a copy when

@@ -6,8 +6,8 @@ messages, so it includes a copy only if it lacks none of those that the queue sh
 
 from collections import Counter
 
-from tools.trace.polling import QueueCounts
-from tools.trace.state import TrackerState
+from tools.trace.polls.polling import QueueCounts
+from tools.trace.state.tracker_state import TrackerState
 
 
 class ArrivalAuditor:

@@ -3,8 +3,8 @@
 from collections.abc import Mapping
 from dataclasses import replace
 
-from tools.trace.broker_queue import BrokerQueue
-from tools.trace.routing import PathsByQueue, Router, RoutingEnvelope, UnknownRoute
+from tools.trace.vhost.broker_queue import BrokerQueue
+from tools.trace.vhost.routing import PathsByQueue, Router, RoutingEnvelope, UnknownRoute
 
 # The broker writes these headers itself.
 BROKER_HEADERS = frozenset(

@@ -5,8 +5,8 @@ from collections.abc import Collection, Iterable
 from dataclasses import dataclass, field
 
 from ecomarket.scripts import CONSUMER_SCRIPTS, SCRIPTS
-from tools.trace.messages import MAX_NAME, clean_for_display
-from tools.trace.risks import ReliabilityRule
+from tools.trace.log.messages import MAX_NAME, clean_for_display
+from tools.trace.log.risks import ReliabilityRule
 
 MAX_REMEMBERED_NAMES = 20  # Queues and exchanges of one process. The oldest are forgotten.
 

@@ -9,13 +9,14 @@ import math
 from collections.abc import Iterable
 from dataclasses import dataclass
 
-from tools.trace import departures, risks, sentences
-from tools.trace.broker_queue import BrokerQueue
-from tools.trace.copies import MessageCopy
-from tools.trace.departures import QueueDeparture
-from tools.trace.entries import LOST, SURVIVED, UNKNOWN, RestartLosses
-from tools.trace.polling import GRACE_S, LISTING_GRACE_S, QueueCounts
-from tools.trace.state import TrackerState
+from tools.trace.log import risks, sentences
+from tools.trace.log.entries import LOST, SURVIVED, UNKNOWN, RestartLosses
+from tools.trace.polls.polling import GRACE_S, LISTING_GRACE_S, QueueCounts
+from tools.trace.state import departures
+from tools.trace.state.copies import MessageCopy
+from tools.trace.state.departures import QueueDeparture
+from tools.trace.state.tracker_state import TrackerState
+from tools.trace.vhost.broker_queue import BrokerQueue
 
 LEADER_GRACE_S = 8.0  # After a restart, a quorum queue counts nothing until it has a leader.
 

@@ -11,7 +11,7 @@ from common import exchange
 from common.exchange import DEAD_LETTER_DELIVERY_LIMIT, DEAD_LETTER_QUEUE, retry_delay_s
 from common.settings import Settings
 from ecomarket import CONSUMERS
-from tools.trace.broker_queue import BrokerQueue
+from tools.trace.vhost.broker_queue import BrokerQueue
 
 QUORUM_SETTINGS = Settings(queue_type="quorum")
 CLASSIC_SETTINGS = Settings(queue_type="classic")

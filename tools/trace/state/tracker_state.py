@@ -12,11 +12,8 @@ from typing import NamedTuple
 
 from common.exchange import DEAD_LETTER_QUEUE
 from terminal.config import EXCHANGE
-from tools.trace import links, risk_list, sentences
-from tools.trace.clients import Processes
-from tools.trace.copies import DeliveryKey, MessageCopy, MessageCopyIndex
-from tools.trace.departures import QueueDeparture
-from tools.trace.entries import (
+from tools.trace.log import sentences
+from tools.trace.log.entries import (
     DEAD,
     GONE,
     HELD,
@@ -32,15 +29,19 @@ from tools.trace.entries import (
     RoutingLink,
     Snapshot,
 )
-from tools.trace.messages import EventSummaryCache
-from tools.trace.polling import LISTING_DELAY_S
-from tools.trace.process import ClientProcess
-from tools.trace.publishes import PublishHistory
-from tools.trace.queue_names import GeneratedQueueLabeler
-from tools.trace.refusals import BrokerRefusal, RefusalExplanation
-from tools.trace.removals import TopologyRemovalTracker
-from tools.trace.rows import QueueRowBuilder
-from tools.trace.topology import Topology
+from tools.trace.log.messages import EventSummaryCache
+from tools.trace.log.refusals import BrokerRefusal, RefusalExplanation
+from tools.trace.polls.polling import LISTING_DELAY_S
+from tools.trace.state import links, risk_list
+from tools.trace.state.clients import Processes
+from tools.trace.state.copies import DeliveryKey, MessageCopy, MessageCopyIndex
+from tools.trace.state.departures import QueueDeparture
+from tools.trace.state.process import ClientProcess
+from tools.trace.state.publisher_totals import PublishHistory
+from tools.trace.state.queue_names import GeneratedQueueLabeler
+from tools.trace.state.removals import TopologyRemovalTracker
+from tools.trace.state.rows import QueueRowBuilder
+from tools.trace.vhost.topology import Topology
 
 REFUSAL_DISPLAY_S = 60  # How long the page says that the broker has refused a program.
 # Before it deletes a queue, the board itself consumes from it for a moment, without the relay.

@@ -9,7 +9,7 @@ from itertools import compress
 from typing import Any
 
 from ecomarket.topics import topic_matches
-from tools.trace.matching import headers_match
+from tools.trace.vhost.matching import headers_match
 
 # Used as the alternate exchange when a policy may name one, but the user may not read policies.
 UNKNOWN_EXCHANGE = "\0"

@@ -2,12 +2,12 @@
 
 from dataclasses import dataclass
 
-from tools.trace import risks, sentences
-from tools.trace.broker_queue import BrokerQueue
-from tools.trace.copies import MessageCopy
-from tools.trace.entries import GONE, LOST, REJECTED, UNKNOWN
-from tools.trace.sentences import DeadLetterTargets
-from tools.trace.topology import Topology, UnknownRoute
+from tools.trace.log import risks, sentences
+from tools.trace.log.entries import GONE, LOST, REJECTED, UNKNOWN
+from tools.trace.log.sentences import DeadLetterTargets
+from tools.trace.state.copies import MessageCopy
+from tools.trace.vhost.broker_queue import BrokerQueue
+from tools.trace.vhost.topology import Topology, UnknownRoute
 
 TTL_MARGIN_S = 0.2  # The broker starts a message's TTL slightly before the tracker does.
 

@@ -22,9 +22,9 @@ from common.plumbing.refusals import LOST
 from terminal.config import ScriptSettings
 from tools.brokers.control.health import BOARD_CONNECTION_NAME
 from tools.brokers.control.sync_channel import DECLARE_TIMEOUT_S
-from tools.trace import sentences
-from tools.trace.listing import fetch_topology, probe_topology
-from tools.trace.topology import Topology
+from tools.trace.log import sentences
+from tools.trace.polls.listing import fetch_topology, probe_topology
+from tools.trace.vhost.topology import Topology
 
 COUNT_INTERVAL_S = 1.0
 FAST_COUNT_INTERVAL_S = 0.1  # While the tracker expects a count to change.

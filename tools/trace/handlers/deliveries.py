@@ -1,14 +1,15 @@
 """Track deliveries, and the acknowledgements and rejections that settle them."""
 
 from common.history import attempt_of, replays_of
-from tools.trace import departures, risks, sentences
-from tools.trace.copies import DeliveryKey, MessageCopy
-from tools.trace.entries import AUTO_ACKED, DEAD, DONE, DUPLICATE, GONE, HELD, UNKNOWN
-from tools.trace.inference import BrokerReconciler
-from tools.trace.messages import failed_in_queue
-from tools.trace.process import ClientProcess
-from tools.trace.state import TrackerState
-from tools.trace.topology import DIRECT_REPLY_TO
+from tools.trace.handlers.inference import BrokerReconciler
+from tools.trace.log import risks, sentences
+from tools.trace.log.entries import AUTO_ACKED, DEAD, DONE, DUPLICATE, GONE, HELD, UNKNOWN
+from tools.trace.log.messages import failed_in_queue
+from tools.trace.state import departures
+from tools.trace.state.copies import DeliveryKey, MessageCopy
+from tools.trace.state.process import ClientProcess
+from tools.trace.state.tracker_state import TrackerState
+from tools.trace.vhost.topology import DIRECT_REPLY_TO
 from tools.wire.events import Delivered, Message, Settled
 
 BOARD_NAME = "El tablero"  # The connection on which the board reads the dead letters.

@@ -9,7 +9,7 @@ from collections.abc import Collection
 from dataclasses import dataclass, field
 from itertools import count
 
-from tools.trace.entries import (
+from tools.trace.log.entries import (
     AWAITING_CONFIRM,
     COMMITTED,
     CONFIRM_NOT_REQUESTED,
@@ -22,9 +22,9 @@ from tools.trace.entries import (
     PublishedMessage,
     PublisherSummary,
 )
-from tools.trace.messages import MAX_NAME, EventSummary, clean_identifier, format_body_preview
-from tools.trace.pending_confirms import ChannelKey, PendingConfirms
-from tools.trace.process import SCRIPT_NAMES, ClientProcess
+from tools.trace.log.messages import MAX_NAME, EventSummary, clean_identifier, format_body_preview
+from tools.trace.state.pending_confirms import ChannelKey, PendingConfirms
+from tools.trace.state.process import SCRIPT_NAMES, ClientProcess
 from tools.wire.events import Confirmed, Published, Returned
 
 MAX_LATEST_PUBLISHES = 8  # Of each publisher. The page has no room for more.

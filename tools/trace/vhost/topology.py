@@ -7,12 +7,12 @@ from functools import cached_property
 from common.exchange import topology as topology_of_the_kit
 from ecomarket import CONSUMERS
 from terminal.config import ScriptSettings
-from tools.trace import dead_lettering, roles
-from tools.trace.broker_queue import BrokerQueue as BrokerQueue
-from tools.trace.routing import UNKNOWN_EXCHANGE as UNKNOWN_EXCHANGE
-from tools.trace.routing import Binding as Binding
-from tools.trace.routing import PathsByQueue, Router, RoutingEnvelope
-from tools.trace.routing import UnknownRoute as UnknownRoute
+from tools.trace.vhost import dead_lettering, roles
+from tools.trace.vhost.broker_queue import BrokerQueue as BrokerQueue
+from tools.trace.vhost.routing import UNKNOWN_EXCHANGE as UNKNOWN_EXCHANGE
+from tools.trace.vhost.routing import Binding as Binding
+from tools.trace.vhost.routing import PathsByQueue, Router, RoutingEnvelope
+from tools.trace.vhost.routing import UnknownRoute as UnknownRoute
 
 # The pseudo-queue of direct reply-to. The broker delivers such a reply without using a queue.
 DIRECT_REPLY_TO = "amq.rabbitmq.reply-to"

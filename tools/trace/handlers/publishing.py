@@ -15,16 +15,17 @@ from collections.abc import Iterable, Iterator
 from common.history import attempt_of, replays_of
 from ecomarket import CONSUMERS
 from terminal.config import EXCHANGE
-from tools.trace import departures, risks, sentences
-from tools.trace.copies import DuplicateDetector, MessageCopy
-from tools.trace.entries import LEAVING, LOST, PUBLISHED, UNROUTABLE
-from tools.trace.links import binding_to_link
-from tools.trace.messages import is_replayed_dead_letter, parse_failure_headers
-from tools.trace.pending_confirms import PendingConfirms
-from tools.trace.republishing import RepublishDetector
-from tools.trace.routing import PathsByQueue
-from tools.trace.state import TrackerState
-from tools.trace.topology import DIRECT_REPLY_TO, Binding, BrokerQueue, UnknownRoute
+from tools.trace.handlers.republishing import RepublishDetector
+from tools.trace.log import risks, sentences
+from tools.trace.log.entries import LEAVING, LOST, PUBLISHED, UNROUTABLE
+from tools.trace.log.messages import is_replayed_dead_letter, parse_failure_headers
+from tools.trace.state import departures
+from tools.trace.state.copies import DuplicateDetector, MessageCopy
+from tools.trace.state.links import binding_to_link
+from tools.trace.state.pending_confirms import PendingConfirms
+from tools.trace.state.tracker_state import TrackerState
+from tools.trace.vhost.routing import PathsByQueue
+from tools.trace.vhost.topology import DIRECT_REPLY_TO, Binding, BrokerQueue, UnknownRoute
 from tools.wire.events import Blocked, Confirmed, Published, Returned
 
 MAX_RECENT_PUBLISHES = 200

@@ -8,15 +8,16 @@ is until there is evidence: its next delivery, or the count of its queue.
 from collections import Counter
 from dataclasses import replace
 
-from tools.trace import departures, sentences
-from tools.trace.arrivals import ArrivalAuditor
-from tools.trace.copies import MessageCopy
-from tools.trace.departures import QueueDeparture
-from tools.trace.entries import GONE, REJECTED_WITH_REQUEUE
-from tools.trace.polling import GRACE_S, LISTING_GRACE_S, QueueCounts
-from tools.trace.restarts import RestartAuditor
-from tools.trace.state import TrackerState
-from tools.trace.topology import Topology
+from tools.trace.handlers.arrivals import ArrivalAuditor
+from tools.trace.handlers.restarts import RestartAuditor
+from tools.trace.log import sentences
+from tools.trace.log.entries import GONE, REJECTED_WITH_REQUEUE
+from tools.trace.polls.polling import GRACE_S, LISTING_GRACE_S, QueueCounts
+from tools.trace.state import departures
+from tools.trace.state.copies import MessageCopy
+from tools.trace.state.departures import QueueDeparture
+from tools.trace.state.tracker_state import TrackerState
+from tools.trace.vhost.topology import Topology
 
 DELIVERY_LIMIT_GRACE_S = 0.1  # For a released copy that has reached the delivery limit.
 

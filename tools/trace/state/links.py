@@ -3,10 +3,17 @@
 from collections.abc import Callable, Collection, Iterator
 
 from common.exchange import DEAD_LETTER_QUEUE
-from tools.trace.copies import MessageCopy
-from tools.trace.entries import ALTERNATE, DEAD_LETTERS, ClientProgram, Exchange, Queue, RoutingLink
-from tools.trace.messages import MAX_NAME, clean_for_display
-from tools.trace.topology import UNKNOWN_EXCHANGE, Binding, Topology, UnknownRoute
+from tools.trace.log.entries import (
+    ALTERNATE,
+    DEAD_LETTERS,
+    ClientProgram,
+    Exchange,
+    Queue,
+    RoutingLink,
+)
+from tools.trace.log.messages import MAX_NAME, clean_for_display
+from tools.trace.state.copies import MessageCopy
+from tools.trace.vhost.topology import UNKNOWN_EXCHANGE, Binding, Topology, UnknownRoute
 
 # The page displays no more.
 MAX_EXCHANGES = 30

@@ -6,9 +6,9 @@ error messages must already be safe to display when they are passed in.
 
 from collections.abc import Iterable, Sequence
 
-from tools.trace.entries import RoutingLink
-from tools.trace.messages import MAX_NAME, FailureHeaders, clean_identifier
-from tools.trace.topology import UnknownRoute
+from tools.trace.log.entries import RoutingLink
+from tools.trace.log.messages import MAX_NAME, FailureHeaders, clean_identifier
+from tools.trace.vhost.topology import UnknownRoute
 
 # The queues that a message is dead-lettered to: () if the broker drops it, None if that is unknown.
 DeadLetterTargets = tuple[str, ...] | None

@@ -6,9 +6,9 @@ from typing import Any, NamedTuple
 
 from terminal.config import ROOT
 from terminal.windows import as_typed_here
-from tools.trace.messages import clean_for_display
-from tools.trace.sentences import format_list
-from tools.trace.topology import BrokerQueue, Topology
+from tools.trace.log.messages import clean_for_display
+from tools.trace.log.sentences import format_list
+from tools.trace.vhost.topology import BrokerQueue, Topology
 from tools.wire.events import Opened, QueueDeclaration, RequestRefused
 
 MAX_TEXT = 200  # Characters of the broker's own text.

@@ -1,0 +1,1 @@
+"""Change the tracker's state for each wire event and each count."""

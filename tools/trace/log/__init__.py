@@ -1,0 +1,1 @@
+"""What the tracker tells the page: its entries, and their Spanish text."""

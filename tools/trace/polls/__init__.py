@@ -1,0 +1,1 @@
+"""Ask the broker for its topology and its message counts."""
