@@ -2,7 +2,7 @@
 
 checks         refuses wrong flags and names before a message is touched
 safe_reading   opens the queue, and makes sure that reading it deletes nothing
-filters        chooses dead letters by the flags
+filters        chooses dead letters by the flags, which its Filter lists
 replaying      keeps the books of --replay
 discarding     asks before --discard
 outcomes       prints what --replay and --discard did with each dead letter

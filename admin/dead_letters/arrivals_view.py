@@ -3,13 +3,13 @@
 import math
 import random
 import time
+from argparse import Namespace
 from collections import Counter
-from collections.abc import Callable
 
 from admin.dead_letters import safe_reading
 from admin.dead_letters.display import show
+from admin.dead_letters.filters import filter_of
 from admin.queues.status import depth
-from ecomarket.dead_letters import DeadLetter
 
 POLL_S = 1
 # Each look returns every message to the queue, and RabbitMQ 3.10 counts that as a delivery
@@ -19,17 +19,17 @@ LOOK_AGAIN_S = 30
 
 
 class Watcher:
-    """Shows, once, each dead letter for which wanted(dead_letter) is true.
+    """Shows, once, each dead letter that the flags choose.
 
     Identical dead letters are counted by their digest, so each copy in the queue is shown.
     `all_are_back` says whether the queue was seen to hold all its messages again after each
     look."""
 
-    def __init__(self, options, wanted: Callable[[DeadLetter], bool]):
+    def __init__(self, options: Namespace) -> None:
         self.settings = options.settings
         self.stop_wanted = False
         self._options = options
-        self._wanted = wanted
+        self._filter = filter_of(options)
         self.all_are_back = True
         self._can_read_policies = True
         self.shown = 0
@@ -47,7 +47,7 @@ class Watcher:
 
         The idle timeout, in contrast, lets the reading finish.
         """
-        return self.stop_wanted or self.shown == self._options.limit
+        return self.stop_wanted or self.shown == self._filter.limit
 
     def look(self, connection) -> float:
         ready, _ = depth(connection, self.settings.dead_letter_queue) or (0, 0)
@@ -73,9 +73,8 @@ class Watcher:
                 if self._must_stop():
                     break
                 seen[dead_letter.digest] += 1
-                if seen[dead_letter.digest] > self._digests[dead_letter.digest] and self._wanted(
-                    dead_letter
-                ):
+                is_new = seen[dead_letter.digest] > self._digests[dead_letter.digest]
+                if is_new and self._filter.accepts(dead_letter):
                     self._digests[dead_letter.digest] += 1
                     self.shown += 1
                     self._new_at = time.monotonic()

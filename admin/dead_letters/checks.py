@@ -9,6 +9,7 @@ from pika.spec import PRECONDITION_FAILED
 
 from terminal import cli, console
 from admin.dead_letters import safe_reading
+from admin.dead_letters.filters import filter_of
 from admin.queues.status import depth
 from common.connection import connect
 from common.exchange import Queue, dead_letter_arguments, declare_queue
@@ -30,15 +31,14 @@ def check_combination(parser: cli.Parser, options: Namespace) -> None:
     def has_any_flag(*flags: str) -> bool:
         return any(vars(options)[flag] for flag in flags)
 
-    if "" in (options.id, options.error, options.file):
-        parser.error("--id, --error y --from no pueden estar vacíos: elegirían todos los mensajes")
+    filters = filter_of(options).given()
+    for flag, value in (filters | {"--from": options.file}).items():
+        if value == "":
+            parser.error(f"{flag} no puede estar vacío: elegiría todos los mensajes")
     if has_any_flag("rate", "file", "max_replays", "force") and not options.replay:
         parser.error("--rate, --from, --max-replays y --force van con --replay")
-    if has_any_flag("consumer", "id", "error", "since", "limit") and options.file:
-        parser.error(
-            "--from elige los de su archivo: no va con --consumer,"
-            " --id, --error, --since ni --limit"
-        )
+    if filters and options.file:
+        parser.error(f"--from elige los de su archivo: no va con {' ni '.join(filters)}")
     if options.yes and not options.discard:
         parser.error("--yes va con --discard")
     if options.dry_run and not has_any_flag("replay", "discard"):

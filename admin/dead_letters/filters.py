@@ -1,11 +1,48 @@
-"""Choose dead letters by --consumer, --id, --error, --since and --limit."""
+"""Choose dead letters by the flags of dead_letter_consumer.py."""
 
 import itertools
 from argparse import Namespace
 from collections.abc import Iterator
+from dataclasses import dataclass, fields
 
 from terminal import cli, console
 from ecomarket.dead_letters import DeadLetter, DeadLetters
+
+
+@dataclass(frozen=True)
+class Filter:
+    """The flags that choose some dead letters, and leave the others in the queue.
+
+    Each field is the flag of that name, and is None if the flag is not given. A new filter needs a
+    field and a condition in accepts(). The checks of the flags, and the guard against a policy that
+    deletes what is left in the queue, then learn of it from given()."""
+
+    consumer: str | None
+    id: str | None
+    error: str | None
+    since: str | None
+    limit: int | None  # It counts the dead letters that accepts() has passed.
+
+    def given(self) -> dict[str, object]:
+        """Return the value of each flag that is given, by the flag as it is typed."""
+        return {
+            f"--{name.replace('_', '-')}": value
+            for name, value in vars(self).items()
+            if value is not None
+        }
+
+    def accepts(self, found: DeadLetter) -> bool:
+        error = f"{found.error_type}: {found.error_message}"
+        return (
+            (not self.id or _matches_id(found, self.id))
+            and (not self.consumer or found.is_of(self.consumer))
+            and (self.error or "").lower() in error.lower()
+            and found.failed_at >= (self.since or "")
+        )
+
+
+def filter_of(options: Namespace) -> Filter:
+    return Filter(**{field.name: getattr(options, field.name) for field in fields(Filter)})
 
 
 def chosen(
@@ -14,17 +51,17 @@ def chosen(
     """Yield the dead letters that the flags choose, no faster than --rate.
 
     `every` is for the pass after a question: it ignores --limit, and prints nothing."""
-    return limited(matching(dead_letters, options, every), dead_letters, options, every)
+    return limited(matching(dead_letters, filter_of(options), every), dead_letters, options, every)
 
 
 def matching(
-    dead_letters: DeadLetters, options: Namespace, quiet: bool = False
+    dead_letters: DeadLetters, wanted: Filter, quiet: bool = False
 ) -> Iterator[DeadLetter]:
-    """Yield the dead letters that pass the filters. If none does, print how many were read."""
+    """Yield the dead letters that pass the filter. If none does, print how many were read."""
     total = skipped = 0
     for found in dead_letters:
         total += 1
-        if wanted(found, options):
+        if wanted.accepts(found):
             yield found
         else:
             skipped += 1
@@ -41,17 +78,6 @@ def limited[T](
     """Apply --rate and, unless `every` is true, --limit."""
     first = itertools.islice(items, None if every else options.limit)
     return cli.paced(first, options.rate, dead_letters.sleep)
-
-
-def wanted(found: DeadLetter, options: Namespace) -> bool:
-    """Return whether a dead letter passes all filters."""
-    error = f"{found.error_type}: {found.error_message}"
-    return (
-        (not options.id or _matches_id(found, options.id))
-        and (not options.consumer or found.is_of(options.consumer))
-        and (options.error or "").lower() in error.lower()
-        and found.failed_at >= (options.since or "")
-    )
 
 
 def _matches_id(found: DeadLetter, wanted_id: str) -> bool:

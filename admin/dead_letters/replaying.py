@@ -8,7 +8,7 @@ from typing import Any
 
 from terminal import console
 from admin.dead_letters import corrections
-from admin.dead_letters.filters import limited, matching
+from admin.dead_letters.filters import filter_of, limited, matching
 from admin.dead_letters.outcomes import Outcomes
 from admin.queues.status import depth
 from common import ACK, TIMEOUT, connect
@@ -47,7 +47,7 @@ class Replay:
                 yield found, body
 
     def _with_bodies(self, dead_letters: DeadLetters) -> Iterator[tuple[DeadLetter, bytes]]:
-        for found in matching(dead_letters, self._options):
+        for found in matching(dead_letters, filter_of(self._options)):
             body = found.body if self._edited is None else corrections.apply(self._edited, found)
             if body is not None:
                 yield found, body

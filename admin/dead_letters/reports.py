@@ -8,7 +8,7 @@ from terminal import console
 from admin.dead_letters.arrivals_view import Watcher
 from admin.dead_letters.display import HEADING
 from admin.dead_letters.export import write
-from admin.dead_letters.filters import chosen, wanted
+from admin.dead_letters.filters import chosen
 from admin.dead_letters.outcomes import came_later
 from admin.refresh_loop import keep_looking
 from ecomarket.dead_letters import DeadLetters
@@ -17,7 +17,7 @@ from ecomarket.dead_letters import DeadLetters
 def watch(options: Namespace) -> None:
     """Show each dead letter once, as it arrives, until Ctrl-C."""
     options.full = options.full or bool(options.id)
-    watcher = Watcher(options, lambda found: wanted(found, options))
+    watcher = Watcher(options)
     queue = options.settings.dead_letter_queue
     console.print_line(f"Mirando {queue}. Ctrl-C para terminar." + HEADING * (not options.full))
     keep_looking(watcher)

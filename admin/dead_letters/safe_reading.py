@@ -12,6 +12,7 @@ from contextlib import contextmanager
 from typing import Any
 
 from terminal import console
+from admin.dead_letters.filters import filter_of
 from admin.queues.policies import policy_settings
 from common.connection import connect
 from common.exchange import DEAD_LETTER_DELIVERY_LIMIT, Queue, dead_letter_arguments
@@ -28,9 +29,7 @@ FIRST_WITH_FREE_NACK = (4, 3)
 
 def returns_messages(options: Namespace) -> bool:
     """Return whether these flags of dead_letter_consumer.py leave messages in the queue."""
-    selects = any(
-        vars(options)[flag] for flag in ["consumer", "id", "error", "since", "limit", "file"]
-    )
+    selects = bool(filter_of(options).given() or options.file)
     takes_all = (options.replay and options.force) or (options.discard and options.yes)
     return selects or options.dry_run or not takes_all
 
