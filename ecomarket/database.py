@@ -14,7 +14,12 @@ from pathlib import Path
 from terminal import console
 from common.errors import PermanentError, Stopped
 from common.ledger.sqlite import LOCK_POLL_S, SharedFile
-from common.ledger.sqlite_errors import is_lock_error, reproduce_file_error
+from common.ledger.sqlite_errors import (
+    is_lock_error,
+    is_unfinished_write,
+    reproduce_file_error,
+    result_code,
+)
 from ecomarket.state import row_counts
 from ecomarket.state.tables import describe_column_differences, expected_and_actual_columns
 from ecomarket.state.wal import WalDatabaseFile
@@ -24,20 +29,19 @@ NO_DATA_LOST = "Lo que ya estaba en el broker o en STATE_DIR no se pierde."
 _LOCK_TIMEOUT_S = 2  # how long a request waits while another program writes
 _CHECKPOINT_INTERVAL_S = 1
 _ADVICE = {
-    "disk is full": "el disco está lleno: libera espacio",
-    "image is malformed": "está dañado: apártalo, sin borrarlo,",
-    "not a database": "no es una base de datos: apártalo, sin borrarlo,",
-    "readonly database": "es de solo lectura: da permiso de escritura",
-    "unable to open database": "no se puede abrir: revisa los permisos de la carpeta",
-    "disk i/o error": "SQLite no pudo leerlo o escribirlo (disk I/O error); si lo borraste con otro"
-    " proceso en marcha, detén ese proceso; si no, revisa el disco o, si es de red, pon STATE_DIR"
-    " en otro",
-    "locking protocol": "su disco, quizá de red, no sirve para SQLite; pon STATE_DIR en otro",
-    "database is locked": "otro programa lo tiene bloqueado: ciérralo",
-    "(undone)": "parece que el trabajo de un evento deshizo la transacción: quita de él OR ROLLBACK"
-    " y RAISE(ROLLBACK)",
-    "statements in progress": "el trabajo de un evento dejó un RETURNING sin leer: usa fetchall()",
+    sqlite3.SQLITE_FULL: "el disco está lleno: libera espacio",
+    sqlite3.SQLITE_CORRUPT: "está dañado: apártalo, sin borrarlo,",
+    sqlite3.SQLITE_NOTADB: "no es una base de datos: apártalo, sin borrarlo,",
+    sqlite3.SQLITE_READONLY: "es de solo lectura: da permiso de escritura",
+    sqlite3.SQLITE_CANTOPEN: "no se puede abrir: revisa los permisos de la carpeta",
+    sqlite3.SQLITE_IOERR: "SQLite no pudo leerlo o escribirlo (disk I/O error); si lo borraste con"
+    " otro proceso en marcha, detén ese proceso; si no, revisa el disco o, si es de red, pon"
+    " STATE_DIR en otro",
+    sqlite3.SQLITE_PROTOCOL: "su disco, quizá de red, no sirve para SQLite; pon STATE_DIR en otro",
+    sqlite3.SQLITE_BUSY: "otro programa lo tiene bloqueado: ciérralo",
 }
+_UNFINISHED_WRITE_ADVICE = "el trabajo de un evento dejó un RETURNING sin leer: usa fetchall()"
+_HANDLER_COMMITS = "el trabajo de un evento no hace commit ni rollback: los hace el kit"
 
 
 class StateError(KitError):
@@ -75,6 +79,9 @@ class StateFile(SharedFile):
     def explain(self, error: sqlite3.Error) -> BaseException:
         return problem(self.path, error)
 
+    def handler_commit_error(self) -> PermanentError:
+        return PermanentError(_HANDLER_COMMITS)
+
     def missing_file_error(self) -> StateError:
         return StateError(
             f"El archivo {self.path} se borró, se movió o se sustituyó con el script en marcha, y"
@@ -83,7 +90,22 @@ class StateFile(SharedFile):
         )
 
     def still_locked(self, error: sqlite3.Error, polls: int) -> None:
-        wait_longer(self.path, error, polls, self.stop_wanted())
+        if self.stop_wanted():
+            raise Stopped("Terminado.")
+        if polls == 20:
+            console.print_line(
+                f"{console.clock()} Otro proceso está usando {self.path.name}: se espera a que"
+                " termine.",
+                "warn",
+            )
+        if polls == 200:  # That is 20 s. On some network drives, every file is always locked.
+            console.print_line(
+                f"{console.clock()} {self.path.name} sigue bloqueado: si nadie más lo usa, su"
+                " disco, quizá de red, no sirve para SQLite; pon STATE_DIR en otro.",
+                "warn",
+            )
+        # When two processes create the file together, SQLite fails without waiting.
+        time.sleep(LOCK_POLL_S / 10)
 
 
 class Database:
@@ -238,16 +260,15 @@ def problem(path: Path, error: BaseException) -> BaseException:
 
     Pass only an error of the kit's own statements. For the program's code, see
     reproduce_file_error()."""
-    if not isinstance(error, sqlite3.Error):
-        return error
-    if "not authorized" in str(error):  # Ledger.once() forbids commit and rollback.
-        return PermanentError("el trabajo de un evento no hace commit ni rollback: los hace el kit")
-    for symptom, advice in _ADVICE.items():
-        if symptom in str(error).lower():
-            return StateError(
-                f"No se puede usar {path}: {advice} y arranca de nuevo. {NO_DATA_LOST}"
-            )
-    return error
+    code = result_code(error)
+    if code == sqlite3.SQLITE_AUTH:  # Ledger.once() forbids commit and rollback.
+        return PermanentError(_HANDLER_COMMITS)
+    advice = _UNFINISHED_WRITE_ADVICE if is_unfinished_write(error) else _ADVICE.get(code)
+    return unusable_file_error(path, advice) if advice else error
+
+
+def unusable_file_error(path: Path, advice: str) -> StateError:
+    return StateError(f"No se puede usar {path}: {advice} y arranca de nuevo. {NO_DATA_LOST}")
 
 
 @contextmanager
@@ -257,26 +278,3 @@ def state_errors(path: Path) -> Iterator[None]:
         yield
     except sqlite3.Error as error:
         raise problem(path, error) from None
-
-
-def wait_longer(path: Path, error: sqlite3.Error, tries: int, stop_wanted: bool) -> None:
-    """Pause before the next try on a file that another process has locked.
-
-    Raises Stopped if the script has to stop, and the result of problem() for any other error."""
-    if "database is locked" not in str(error):
-        raise problem(path, error)
-    if stop_wanted:
-        raise Stopped("Terminado.")
-    if tries == 20:
-        console.print_line(
-            f"{console.clock()} Otro proceso está usando {path.name}: se espera a que termine.",
-            "warn",
-        )
-    if tries == 200:  # That is 20 s. On some network drives, every file is always locked.
-        console.print_line(
-            f"{console.clock()} {path.name} sigue bloqueado: si nadie más lo usa, su"
-            " disco, quizá de red, no sirve para SQLite; pon STATE_DIR en otro.",
-            "warn",
-        )
-    # When two processes create the file together, SQLite fails without waiting.
-    time.sleep(LOCK_POLL_S / 10)

@@ -18,7 +18,7 @@ from typing import Any
 
 from ..errors import FatalError, PermanentError, Stopped, require_result
 from ..plumbing.waiting import never
-from .sqlite_errors import is_file_error, reproduce_file_error
+from .sqlite_errors import is_file_error, is_lock_error, reproduce_file_error, result_code
 
 # While another process has the lock, a stop is noticed within this time.
 LOCK_POLL_S = 0.1
@@ -32,7 +32,6 @@ TURN_S = 0.5
 PAUSE_S = 0.005
 # A handler may not begin or end a transaction or a savepoint, because its batch shares them.
 _DENIED_HANDLER_ACTIONS = (sqlite3.SQLITE_TRANSACTION, sqlite3.SQLITE_SAVEPOINT)
-_ROLLED_BACK_MESSAGE = "the transaction is lost (undone); if a handler has OR ROLLBACK, remove it"
 log = logging.getLogger(__name__)
 
 
@@ -80,10 +79,14 @@ class SharedFile:
 
         It is a PermanentError if a handler has tried to commit, and otherwise a FatalError.
         """
-        if "not authorized" in str(error):
-            calls = "commit(), rollback(), executescript(), savepoints and `with db:`"
-            return PermanentError(f"the ledger commits, not the handler: remove {calls}")
+        if result_code(error) == sqlite3.SQLITE_AUTH:
+            return self.handler_commit_error()
         return FatalError(f"the ledger {self.path} failed: {error}", "ledger")
+
+    def handler_commit_error(self) -> PermanentError:
+        """Return the error for a handler that commits. A subclass may word it differently."""
+        calls = "commit(), rollback(), executescript(), savepoints and `with db:`"
+        return PermanentError(f"the ledger commits, not the handler: remove {calls}")
 
     def is_in_place(self) -> bool:
         """Return False if the file has been deleted or moved, or another one has taken its name."""
@@ -108,7 +111,7 @@ class SharedFile:
         """Run a statement again for as long as its error says that another process writes."""
         polls = 0
         next_poll_at = 0.0
-        while "database is locked" in str(error):
+        while is_lock_error(error):
             if time.monotonic() > next_poll_at:
                 polls += 1
                 next_poll_at = time.monotonic() + LOCK_POLL_S
@@ -224,7 +227,7 @@ class SQLiteLedger(SharedFile, ABC):
 
     def _is_ledger_error(self, error: sqlite3.Error) -> bool:
         """Return whether the ledger has refused the handler's statement, or has lost its batch."""
-        if self._has_denied and "not authorized" in str(error):
+        if self._has_denied and result_code(error) == sqlite3.SQLITE_AUTH:
             return True
         return is_file_error(error) and self._in_batch and not self.db.in_transaction
 
@@ -262,7 +265,7 @@ class SQLiteLedger(SharedFile, ABC):
         has undone the batch, or if the file is gone.
         """
         if self._in_handler:
-            raise self.explain(sqlite3.DatabaseError("not authorized"))
+            raise self.handler_commit_error()
         self._raise_if_rolled_back()
         if self.db.in_transaction:
             # SQLite authorizes a statement when it compiles it, and Python reuses a compiled one
@@ -300,4 +303,9 @@ class SQLiteLedger(SharedFile, ABC):
         if self._in_batch and not self.db.in_transaction:
             if isinstance(cause, FatalError):
                 raise cause
-            raise self.explain(sqlite3.Error(_ROLLED_BACK_MESSAGE)) from cause
+            raise self.lost_batch_error() from cause
+
+    def lost_batch_error(self) -> FatalError:
+        """Return the error for a batch that is undone. A subclass may word it differently."""
+        problem = "the transaction is lost (undone); if a handler has OR ROLLBACK, remove it"
+        return FatalError(f"the ledger {self.path} failed: {problem}", "ledger")

@@ -1,29 +1,47 @@
-"""Find out which file an error of SQLite is about.
+"""Find out what kind of error SQLite has reported, and which file it is about.
 
 A handler may use files of its own beside the ledger, and SQLite does not name the file. The kind
-of an error is read from SQLite's fixed text for it.
+of an error is its result code: https://www.sqlite.org/rescode.html
 """
 
-import re
 import sqlite3
 
-_DISK_ERROR_PATTERN = re.compile("disk is full|disk I/O error")
-_FILE_ERROR_PATTERN = re.compile(
-    f"{_DISK_ERROR_PATTERN.pattern}|image is malformed|not a database|readonly database"
-    "|unable to open database|locking protocol|database is locked"
+_DISK_CODES = sqlite3.SQLITE_FULL, sqlite3.SQLITE_IOERR
+_FILE_CODES = (
+    *_DISK_CODES,
+    sqlite3.SQLITE_CORRUPT,
+    sqlite3.SQLITE_NOTADB,
+    sqlite3.SQLITE_READONLY,
+    sqlite3.SQLITE_CANTOPEN,
+    sqlite3.SQLITE_PROTOCOL,
 )
 _MORE_THAN_CACHE_BYTES = 4_000_000  # A row of this size has to reach the disk before its commit.
 
 
+def result_code(error: BaseException) -> int:
+    """Return the primary result code of an error, or SQLITE_OK if SQLite has not reported it.
+
+    An extended code, such as SQLITE_IOERR_WRITE, has the primary one in its lowest byte.
+    """
+    return getattr(error, "sqlite_errorcode", sqlite3.SQLITE_OK) & 0xFF
+
+
 def is_file_error(error: BaseException) -> bool:
     """Return whether SQLite says that some file, or its disk, cannot be used."""
-    if isinstance(error, sqlite3.IntegrityError):  # A trigger raises this, with any text.
-        return False
-    return isinstance(error, sqlite3.Error) and bool(_FILE_ERROR_PATTERN.search(str(error)))
+    return result_code(error) in _FILE_CODES or is_lock_error(error)
 
 
 def is_lock_error(error: BaseException) -> bool:
-    return is_file_error(error) and "database is locked" in str(error)
+    """Return whether another connection has the lock, so that waiting can help."""
+    return result_code(error) == sqlite3.SQLITE_BUSY and not is_unfinished_write(error)
+
+
+def is_unfinished_write(error: BaseException) -> bool:
+    """Return whether a write of the same connection, such as an unread RETURNING, is in the way.
+
+    SQLite gives this the code of a lock, so only the text tells the two apart.
+    """
+    return result_code(error) == sqlite3.SQLITE_BUSY and "statements in progress" in str(error)
 
 
 def reproduce_file_error(
@@ -37,17 +55,16 @@ def reproduce_file_error(
 
     The result for a lock is None, because no later trial can show who had it.
     """
-    if not is_file_error(error) or is_lock_error(error):
+    code = result_code(error)
+    if code not in _FILE_CODES:
         return None
     try:
         if writes:
-            _write_trial_row(
-                db, _MORE_THAN_CACHE_BYTES if _DISK_ERROR_PATTERN.search(str(error)) else 0
-            )
+            _write_trial_row(db, _MORE_THAN_CACHE_BYTES if code in _DISK_CODES else 0)
         elif db.execute("PRAGMA main.quick_check(1)").fetchone()[0] != "ok":
-            return error if "malformed" in str(error) else None
+            return error if code == sqlite3.SQLITE_CORRUPT else None
     except sqlite3.Error as trial_error:
-        return error if str(trial_error) == str(error) else None
+        return error if result_code(trial_error) == code else None
     return None
 
 

@@ -30,7 +30,7 @@ from pathlib import Path
 from common.consuming import crash_loop
 from common.errors import PermanentError
 from common.ledger.sqlite import SQLiteLedger
-from ecomarket.database import StateFile
+from ecomarket.database import StateError, StateFile, unusable_file_error
 from ecomarket.events import Event
 from ecomarket.formats.fields import USER_CREATED, UUID, as_uuid, canonical_type, shown
 from ecomarket.state import checksums, people
@@ -75,6 +75,13 @@ class Ledger(StateFile, SQLiteLedger):
         line = super().handle(event, handler)
         self.slowest_handler_s = max(self.slowest_handler_s, time.monotonic() - began_at)
         return line or "procesado"  # None would mean a duplicate.
+
+    def lost_batch_error(self) -> StateError:
+        return unusable_file_error(
+            self.path,
+            "parece que el trabajo de un evento deshizo la transacción: quita de él OR ROLLBACK"
+            " y RAISE(ROLLBACK)",
+        )
 
     def note(self, event: Event) -> bool:
         """Raises ReusedId."""

@@ -24,6 +24,7 @@ import uuid
 from contextlib import closing, suppress
 from pathlib import Path
 
+from common.ledger.sqlite_errors import result_code
 from ecomarket.state.sqlite_uri import sqlite_uri
 
 _NO_MARK = "none"  # stands for the mark of a file that has none
@@ -196,7 +197,8 @@ class WalDatabaseFile:
             with closing(self._connect("mode=ro&immutable=1")) as db:
                 return _read_mark_from_table(db)
         except sqlite3.Error as error:
-            has_no_mark = "no such table" in str(error) or "not a database" in str(error)
+            # For this query, the generic SQLITE_ERROR means that the table is missing.
+            has_no_mark = result_code(error) in (sqlite3.SQLITE_ERROR, sqlite3.SQLITE_NOTADB)
             return _NO_MARK if has_no_mark else None
 
     def _connect(self, options: str) -> sqlite3.Connection:

@@ -29,6 +29,7 @@ from common.plumbing.locations import is_application_error
 from common.plumbing.pika_patches import socket_of
 from common.plumbing.refusals import refusal
 from tests.support.paths import ROOT
+from tests.support.sqlite_errors import sqlite_error
 
 QUEUE = "billing_queue"
 TABLES = "CREATE TABLE IF NOT EXISTS effects (value);"
@@ -89,7 +90,7 @@ def test_another_sqlite_file_of_the_handler_fails_only_its_event(ledger, tmp_pat
 @pytest.mark.parametrize("text", ["database disk image is malformed", "disk I/O error"])
 def test_the_error_of_another_file_costs_no_more_steps_in_a_large_ledger(ledger, text):
     def fail(*_):
-        raise sqlite3.DatabaseError(text)
+        raise sqlite_error(text)
 
     steps = []
     ledger.begin()
@@ -113,6 +114,24 @@ def test_a_full_disk_that_undoes_only_one_statement_is_fatal(ledger):
     two_rows = "INSERT INTO scans VALUES (1), (zeroblob(1000000))"
     with pytest.raises(FatalError, match="full"):
         ledger.once(1, lambda _, db: db.execute(two_rows))
+
+
+@pytest.mark.skipif(sqlite3.sqlite_version_info < (3, 35), reason="this SQLite has no RETURNING")
+def test_an_unread_returning_is_not_waited_for_although_it_has_the_code_of_a_lock(ledger):
+    ledger.stop_wanted = lambda: True  # A wait would raise Stopped.
+    unread = ledger.once(1, lambda _, db: db.execute("INSERT INTO effects VALUES (2) RETURNING 1"))
+    with closing(unread), pytest.raises(FatalError, match="statements in progress") as raised:
+        ledger.commit()
+    assert raised.value.__cause__.sqlite_errorcode == sqlite3.SQLITE_BUSY
+
+
+@pytest.mark.parametrize("text", ["database is locked", "not authorized", "disk is full"])
+def test_the_text_of_an_error_in_the_ledgers_own_statement_is_not_taken_for_its_cause(ledger, text):
+    ledger.stop_wanted = lambda: True  # A wait would raise Stopped.
+    refuse = f"BEGIN SELECT RAISE(ABORT, '{text}'); END"
+    ledger.db.execute(f"CREATE TRIGGER refuse BEFORE INSERT ON effects {refuse}")
+    with pytest.raises(FatalError, match=f"failed: {text}"):
+        ledger.once(1, lambda *_: None)
 
 
 def test_a_damaged_table_of_the_handler_in_the_ledgers_file_is_fatal(tmp_path):
@@ -264,7 +283,7 @@ def test_a_program_that_ends_blames_its_file_only_if_that_is_damaged(tmp_path, i
         with path.open("r+b") as file:
             file.seek(2 * 4096)  # the page of the second table
             file.write(b"x" * 4096)
-    error = sqlite3.DatabaseError("database disk image is malformed")
+    error = sqlite_error("database disk image is malformed")
     with closing(sqlite3.connect(path)) as db:
         assert reproduce_file_error(db, error, writes=False) is (error if is_damaged else None)
 
