@@ -7,9 +7,9 @@ same routing key, properties and body
 import sqlite3
 import uuid
 from collections import Counter
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import closing
-from itertools import chain
+from itertools import batched, chain
 from pathlib import Path
 from typing import Any
 
@@ -79,18 +79,18 @@ class Outbox(StateFile):
         entries = list(events)
         with state_errors(self.path), self.db:  # commits, or rolls back
             self.db.execute("BEGIN IMMEDIATE")
-            for ids in _in_chunks(list(confirmed)):
+            for ids in batched(confirmed, _ROWS_AT_ONCE, strict=False):
                 marks = ", ".join("?" * len(ids))
                 self.db.execute(f"DELETE FROM unconfirmed WHERE event_id IN ({marks})", ids)
             messages = [entry.message for entry in entries if isinstance(entry, OutboxEntry)]
-            for chunk in _in_chunks(messages):
+            for chunk in batched(messages, _ROWS_AT_ONCE, strict=False):
                 self._add(chunk)
             pairs = [entry for entry in entries if not isinstance(entry, OutboxEntry)]
             self.db.executemany("INSERT OR IGNORE INTO unconfirmed VALUES (?, ?)", pairs)
         if entries:  # No event may be sent unless --resume can find it.
             self._require_file()
 
-    def _add(self, messages: list[Message]) -> None:
+    def _add(self, messages: Sequence[Message]) -> None:
         """Give each message a row of its own, also if another message has the same id."""
         if self._rows_read:
             for message in messages:
@@ -131,7 +131,7 @@ class Outbox(StateFile):
             return body == message.body
         return _content(body, exchange, key, encoded, mandatory) == _content_of(message)
 
-    def _insert_envelopes(self, messages: list[Message]) -> None:
+    def _insert_envelopes(self, messages: Sequence[Message]) -> None:
         broker = ",".join(sorted(self._addresses)) or None
         rows = [(*_envelope_of(message), self.vhost, broker) for message in messages]
         self._insert("envelopes", rows)
@@ -250,8 +250,3 @@ def _envelope_of(message: Message) -> tuple[Any, ...]:
     encoded = bytearray().join(message.encoded.encode())
     mandatory = 1 if message.mandatory else 0
     return message.outbox_id, message.exchange, message.routing_key, encoded, mandatory
-
-
-def _in_chunks(items: list[Any]) -> Iterator[list[Any]]:
-    for start in range(0, len(items), _ROWS_AT_ONCE):
-        yield items[start : start + _ROWS_AT_ONCE]
