@@ -7,7 +7,7 @@ not faster.
 
 import asyncio
 import time
-from itertools import islice
+from itertools import batched
 
 import aio_pika
 import work
@@ -26,8 +26,7 @@ async def publish(url, outbox):
     async with await aio_pika.connect(url) as connection:
         channel = await connection.channel(publisher_confirms=True, on_return_raises=True)
         exchange = await channel.get_exchange("user_events", ensure=False)
-        events = outbox.events()
-        while batch := list(islice(events, outbox.window)):
+        for batch in batched(outbox.events(), outbox.window, strict=False):
             await asyncio.gather(*map(publish_one, batch))
 
 

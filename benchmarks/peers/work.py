@@ -13,6 +13,7 @@ reconnect, no savepoint, no line printed. It prints the seconds from just before
 import sys
 import time
 from collections.abc import Callable, Iterator
+from itertools import batched
 from pathlib import Path
 from uuid import UUID
 
@@ -120,11 +121,8 @@ class Outbox(Repeated):
         )
 
     def events(self) -> Iterator[tuple[str, bytes]]:
-        for first in range(0, self.count, self.batch):
-            new = [
-                user_created("Juan", "juan@eco.com")
-                for _ in range(first, min(first + self.batch, self.count))
-            ]
+        for numbers in batched(range(self.count), self.batch, strict=False):
+            new = [user_created("Juan", "juan@eco.com") for _ in numbers]
             rows = [(event.id, encode(event)) for event in new]
             self.write(rows)
             yield from rows

@@ -22,6 +22,7 @@ import time
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import closing, suppress
 from functools import partial
+from itertools import batched
 from typing import Any
 
 from .. import exchange
@@ -210,8 +211,7 @@ class OutboxSender:
         self._staying = len(items) - len(new_rows)
         with suppress(_SendingAborted):
             self._retry_held_rows(rows)
-            for start in range(0, len(new_rows), BATCH):
-                batch = new_rows[start : start + BATCH]
+            for batch in batched(new_rows, BATCH, strict=False):
                 self._publish_rows([row for row in batch if not self._holds.hold_if_blocked(row)])
         has_read_all = len(items) < count
         if has_read_all and len(new_rows) > 1:

@@ -21,6 +21,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager, nullcontext
 from dataclasses import dataclass, field
 from functools import cache, partial
+from itertools import batched
 from pathlib import Path
 
 import pika
@@ -564,7 +565,7 @@ def deaths(lines: list[tuple[list, int]], rng: random.Random) -> list[list[dict]
 
 
 def groups(orders: list[dict], size: int) -> list[list[dict]]:
-    return [orders[at : at + size] for at in range(0, len(orders), size)]
+    return [list(group) for group in batched(orders, size, strict=False)]
 
 
 def run_each(kit, orders: list[dict], script: str, *arguments: str):
