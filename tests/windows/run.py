@@ -20,7 +20,8 @@ sys.path[0] = str(ROOT)
 from tools import environment  # noqa: E402
 
 WINDOWS_PYTHON = ROOT / ".ci" / "windows-python"
-WORKERS = min(6, 2 * (os.cpu_count() or 1))  # under Wine, two workers keep a core busy
+# Under Wine, two workers keep a core busy.
+WORKERS = min(6, 2 * (os.process_cpu_count() or 1))
 NOT_COPIED = ".git", ".venv", ".state", ".env", "*_cache", "__pycache__", "node_modules"
 
 

@@ -26,8 +26,9 @@ from tools.system import dev_tools
 
 # Tests wait much of the time, so each core gets two workers. With more, a node on a slow machine
 # gets so little CPU that its confirms time out.
-WORKERS = min(6, 2 * (os.cpu_count() or 1))
-QUICK_WORKERS = min(6, 3 * (os.cpu_count() or 1))  # a quick test runs fewer programs at a time
+WORKERS = min(6, 2 * (os.process_cpu_count() or 1))
+# A quick test runs fewer programs at a time.
+QUICK_WORKERS = min(6, 3 * (os.process_cpu_count() or 1))
 SHARED_NODE = "KIT_TEST_NODE"  # environment variable: the folder of the node that workers share
 SHARED_CONTAINER = "KIT_TEST_CONTAINER"  # in its place: the name and the two ports of a container
 COMPILED = (*PACKAGES, "tools")

@@ -32,10 +32,10 @@ REPLY_TIMEOUT_S = 10
 ACCEPT_TIMEOUT_S = 0.2  # On Windows, Ctrl-C does not interrupt accept(), so each wait is short.
 # Keep the receive buffers small: the relay process cannot see a backlog that waits in them.
 BUFFER_BYTES = 64 * 1024
-# The clients and the broker need the CPU, so decoding may use only a tenth of the machine. A reader
+# The clients and the broker need the CPU, so decoding may use only a tenth of the CPUs. A reader
 # that is over this budget by more than MAX_BURST_S pauses. The backlog of records then grows, and
 # the relay process switches to capturing only method frames.
-CPU_BUDGET = 0.1 * (os.cpu_count() or 1)  # In CPUs.
+CPU_BUDGET = 0.1 * (os.process_cpu_count() or 1)  # In CPUs.
 MAX_BURST_S = 0.5
 
 
