@@ -24,8 +24,8 @@ SENDER_REFUSED = re.compile(
 # Exchange also refuses a reserved domain, such as that of the invented users, with 5.1.5.
 OF_THE_MESSAGE = re.compile(r"5\.(1\.([1-6]|10)|2\.3|3\.4|6\.\d+)\b")
 QUOTA = "5.4.5 "  # the account's daily limit (https://support.google.com/a/answer/3726730)
-# The reasons of OpenSSL for an answer that is not TLS. An old Python has no name for the newest.
-_NOT_TLS = "WRONG_VERSION_NUMBER", "UNKNOWN_PROTOCOL", "RECORD_LAYER_FAILURE", None
+# The reasons of OpenSSL for an answer that is not TLS.
+_NOT_TLS = "WRONG_VERSION_NUMBER", "UNKNOWN_PROTOCOL", "RECORD_LAYER_FAILURE"
 # Those for a server whose versions or ciphers of TLS this Python does not accept, or the reverse
 _OTHER_TLS = (
     "TLSV1_ALERT_PROTOCOL_VERSION",
