@@ -224,8 +224,35 @@ def test_a_terminal_without_utf_8_gets_advice(kit):
     assert [
         line
         for line in result.stdout.splitlines()
-        if line.startswith("? lo que se imprime va en ascii: escribe")
+        if line.startswith("? lo que se imprime va en ascii: escribe  unset PYTHONIOENCODING")
     ]
+
+
+@pytest.mark.not_on_windows(why="its locale says nothing about the console")
+@pytest.mark.parametrize(
+    "variable, name, encoding, is_refused",
+    [
+        ("LANG", "es_ES.ISO-8859-1", "ISO-8859-1", True),
+        ("LC_CTYPE", "es_ES@euro", "ISO-8859-15", True),
+        ("LC_ALL", "es_ES.ISO-8859-1", "ISO-8859-1", True),
+        ("LANG", "es_ES.UTF-8", "UTF-8", False),
+        ("LC_ALL", "C", "ANSI_X3.4-1968", False),
+    ],
+)
+def test_a_locale_of_another_encoding_gets_advice_although_the_stream_is_utf_8(
+    monkeypatch, capsys, variable, name, encoding, is_refused
+):
+    for other in "LC_ALL", "LC_CTYPE":
+        monkeypatch.delenv(other, raising=False)
+    monkeypatch.setenv(variable, name)
+    system = SimpleNamespace(LC_CTYPE=0, setlocale=lambda _: name, getencoding=lambda: encoding)
+    monkeypatch.setattr(doctor, "locale", system)
+    status, text = next(doctor.terminal())
+    if is_refused:
+        assert status == "failed" and text.isascii()
+        assert f"usa {encoding}," in text and f"export {variable}=C.UTF-8" in text
+    else:
+        assert status == "ok" and "(UTF-8)" in text
 
 
 def test_missing_packages_are_reported_without_changing_anything(offline_kit, tmp_path):

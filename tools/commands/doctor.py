@@ -7,6 +7,7 @@ import dataclasses
 import errno
 import functools
 import importlib.util
+import locale
 import os
 import shutil
 import sys
@@ -362,13 +363,15 @@ def terminal() -> Iterator[Finding]:
     encoding = (sys.stdout.encoding or "").lower().replace("-", "")
     if sys.stdout.errors == "plain":  # set by windows.choose_encoding()
         yield OK, f"la salida va a un archivo o a otro programa, en {encoding}: á ñ → █"
+    elif advice := locale_advice():
+        yield FAILED, advice
     elif encoding == "utf8":
         yield OK, "esta terminal muestra acentos y flechas (UTF-8): á ñ → █"
     else:
         command = (
             '$env:PYTHONUTF8 = "1"; [Console]::OutputEncoding = [Text.Encoding]::UTF8'
             if os.name == "nt"
-            else "export LANG=C.UTF-8"
+            else "unset PYTHONIOENCODING PYTHONUTF8"
         )
         shell = " (PowerShell)" if os.name == "nt" else ""
         yield (
@@ -381,6 +384,24 @@ def terminal() -> Iterator[Finding]:
             FAILED,
             (f"esta terminal tiene {columns} columnas: con {COLUMNS} caben las líneas enteras"),
         )
+
+
+def locale_advice() -> str:
+    """Return what to do if the locale says that the terminal does not read UTF-8, and else "".
+
+    The stream cannot tell, because Python writes UTF-8 under any locale. The locale C says nothing
+    about the terminal, and neither does that of Windows. The advice is ASCII, so that it is legible
+    on that terminal."""
+    if os.name == "nt" or locale.setlocale(locale.LC_CTYPE) in ("C", "POSIX"):
+        return ""
+    encoding = locale.getencoding()
+    if encoding.lower().replace("-", "") == "utf8":
+        return ""
+    variable = next(filter(os.getenv, ("LC_ALL", "LC_CTYPE")), "LANG")  # by precedence
+    return (
+        f"esta terminal usa {encoding}, y el kit necesita UTF-8: elige UTF-8 en sus preferencias,"
+        f" y escribe  export {variable}=C.UTF-8  en cada terminal"
+    )
 
 
 CHECKS = (python, sqlite, packages, scripts, private_node, settings, terminal)
