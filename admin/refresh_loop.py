@@ -2,29 +2,40 @@
 
 import time
 from contextlib import suppress
-from typing import Any
+from typing import Protocol
 
 from pika.exceptions import ChannelClosedByBroker
 
 from terminal import cli, console
 from common.connection import backoff_s, connect
 from common.errors import BrokerUnavailable
+from common.plumbing.channels import Connection
+from terminal.config import ScriptSettings
 from terminal.sentences.problems import sentence
 
 POLL_S = 0.1  # how soon Ctrl-C is noticed
 
 
-def keep_looking(view) -> None:
+class View(Protocol):
+    settings: ScriptSettings
+    stop_wanted: bool
+
+    def done(self) -> bool: ...
+
+    def look(self, connection: Connection) -> float:
+        """Refresh the view, and return how many seconds to pause before the next call."""
+
+
+def keep_looking(view: View) -> None:
     """Call view.look(connection) until view.done(), and reconnect whenever the connection is lost.
 
-    look() returns how many seconds to pause before the next call. Raises ConfigError, and
-    BrokerUnavailable if it could never connect."""
+    Raises ConfigError, and BrokerUnavailable if it could never connect."""
     console.end_at_closed_pipe(True)
     with cli.stop_on_signals(view, within_s=2):
         _refresh_until_done(view)
 
 
-def _refresh_until_done(view: Any) -> None:
+def _refresh_until_done(view: View) -> None:
     failures = 0
     first_problem = None
     connected = False

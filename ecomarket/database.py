@@ -7,7 +7,7 @@ import os
 import sqlite3
 import threading
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
@@ -248,7 +248,9 @@ def _require_matching_tables(path: Path, tables: str) -> None:
         )
 
 
-def open_database(path: Path, tables: str, stop_wanted=lambda: False) -> sqlite3.Connection:
+def open_database(
+    path: Path, tables: str, stop_wanted: Callable[[], bool] = lambda: False
+) -> sqlite3.Connection:
     """Open or create a file that several processes share.
 
     `tables` is SQL made of CREATE … IF NOT EXISTS statements."""

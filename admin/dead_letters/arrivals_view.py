@@ -10,6 +10,7 @@ from admin.dead_letters import safe_reading
 from admin.dead_letters.display import show
 from admin.dead_letters.filters import filter_of
 from admin.queues.status import depth
+from common.plumbing.channels import Connection
 
 POLL_S = 1
 # Each look returns every message to the queue, and RabbitMQ 3.10 counts that as a delivery
@@ -49,7 +50,7 @@ class Watcher:
         """
         return self.stop_wanted or self.shown == self._filter.limit
 
-    def look(self, connection) -> float:
+    def look(self, connection: Connection) -> float:
         ready, _ = depth(connection, self.settings.dead_letter_queue) or (0, 0)
         started_at = time.monotonic()
         if ready == self._depth and (not ready or started_at < self._look_at):
@@ -60,7 +61,7 @@ class Watcher:
         pause_s = max(POLL_S, min(30, 4 * took_s))  # Give other views their turn.
         return pause_s * random.uniform(0.5, 1)  # The jitter keeps two views out of step.
 
-    def _show_new_dead_letters(self, connection) -> int:
+    def _show_new_dead_letters(self, connection: Connection) -> int:
         """Show the dead letters that are new, and return how many the queue holds."""
         seen: Counter = Counter()
         # The script has read the policies before the first look. One may have been added since.

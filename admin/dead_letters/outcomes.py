@@ -29,7 +29,7 @@ REFUSED_ELSEWHERE = "sigue aquí: su cola falta (la crea su servicio) o está ll
 
 
 class Outcomes:
-    def __init__(self):
+    def __init__(self) -> None:
         self.counts = Counter[str]()
         self._account = Counter[str]()  # by the words on the screen
 

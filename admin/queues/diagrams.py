@@ -78,7 +78,7 @@ def _describe_bindings(state: Found) -> str:
     return text
 
 
-def as_json(states) -> dict:
+def as_json(states: list[Found]) -> dict:
     return {
         "exchange": EXCHANGE,
         "exchange_type": EXCHANGE_TYPE,

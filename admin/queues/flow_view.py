@@ -11,6 +11,7 @@ from admin.queues import status
 from admin.queues.queue_statistics import Management
 from admin.queues.status import Found
 from common.exchange import DEAD_LETTER_QUEUE
+from common.plumbing.channels import Connection
 from ecomarket.events import now
 from terminal.config import EXCHANGE, EXCHANGE_TYPE, ScriptSettings
 
@@ -34,7 +35,7 @@ class Flow:
     def done(self) -> bool:
         return self.stop_wanted
 
-    def look(self, connection) -> float:
+    def look(self, connection: Connection) -> float:
         dead, *others = status.look(connection, self.settings, self._management)
         self._show([*others, dead])  # The dead letter queue is shown last.
         return REDRAW_S

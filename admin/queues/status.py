@@ -53,7 +53,7 @@ class Found:
 
 
 def look(
-    connection,
+    connection: Connection,
     settings: ScriptSettings,
     management: Management,
     surely: bool = False,
@@ -140,7 +140,7 @@ def _read_recorded_retry_delays(
     return delays
 
 
-def depth(connection, queue: str) -> tuple[int, int] | None:
+def depth(connection: Connection, queue: str) -> tuple[int, int] | None:
     """Return (messages ready, consumers) of a queue; None if it does not exist."""
     answer = ask(connection, lambda channel: channel.queue_declare(queue=queue, passive=True))
     if isinstance(answer, ChannelClosedByBroker):
@@ -148,7 +148,7 @@ def depth(connection, queue: str) -> tuple[int, int] | None:
     return answer.method.message_count or 0, answer.method.consumer_count or 0
 
 
-def sure_depth(connection, queue: str) -> tuple[int, int] | None:
+def sure_depth(connection: Connection, queue: str) -> tuple[int, int] | None:
     """Like depth(), but safe for deciding that a queue is empty and may be deleted.
 
     A busy broker reports 0 for a queue that it has no time to count (docs/facts.md, broker 31)."""
@@ -158,7 +158,7 @@ def sure_depth(connection, queue: str) -> tuple[int, int] | None:
     return counts
 
 
-def _has_ready_message(connection, queue: str) -> bool:
+def _has_ready_message(connection: Connection, queue: str) -> bool:
     """Return whether basic_get receives a message.
 
     The message returns to the queue when ask() closes the channel.
@@ -167,7 +167,7 @@ def _has_ready_message(connection, queue: str) -> bool:
     return not isinstance(answer, ChannelClosedByBroker) and answer[0] is not None
 
 
-def of_others(connection, settings: ScriptSettings, found: list[Found]) -> str:
+def of_others(connection: Connection, settings: ScriptSettings, found: list[Found]) -> str:
     """Return a sentence that names the queues that the kit did not make, or "" if there is none."""
     names = [state.queue.name for state in found if state.ready is not None]
     with Probe(connection) as probe:
@@ -175,7 +175,7 @@ def of_others(connection, settings: ScriptSettings, found: list[Found]) -> str:
     return foreign and f"Colas con nombres del kit que no constan como suyas: {foreign}."
 
 
-def findings(connection, settings: ScriptSettings) -> list[Finding]:
+def findings(connection: Connection, settings: ScriptSettings) -> list[Finding]:
     """Return what is missing, different or harmful, and what could not be checked."""
     inspection = Inspection(connection, settings)
     return [*inspection.declarations(), *inspection.bindings_and_policies()]
