@@ -60,6 +60,7 @@ from ecomarket.outbox import Outbox
 from ecomarket.state.ledger import Ledger
 from events_publisher_levels import level_3_confirmed
 from terminal.config import ROOT
+from terminal.exit_codes import EXIT_OK
 from tools.brokers import discovery
 from tools.brokers.control.probes import answers_amqp
 from tools.brokers.private.node import Node
@@ -308,7 +309,7 @@ def main(parts: list[str], rounds: int, quick: bool, out: Path, yes: bool) -> in
     if beside_peers:
         draw(out)
     console.print_line(f"\nResultados en {out}.")
-    return cli.EXIT_OK
+    return EXIT_OK
 
 
 def measure(bench: Bench, parts: list[str], figures: Path) -> dict[str, Any]:

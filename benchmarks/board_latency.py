@@ -27,6 +27,7 @@ sys.path.insert(0, str(Path(__file__).resolve().parent.parent))
 from terminal import cli, console
 from ecomarket import CONSUMERS
 from terminal.config import KitError
+from terminal.exit_codes import EXIT_OK
 from tests.support.board_client import Page
 from tests.support.board_process import Board
 from tests.support.browser import PROJECTOR, chromium, on_board
@@ -90,7 +91,7 @@ def main(argv: list[str] | None = None) -> int:
     print_results("La respuesta más lenta a un clic, después de un atasco:", clicks)
     if any(measured_ms > target_ms for _, measured_ms, target_ms in results + clicks):
         return EXIT_TARGET_MISSED
-    return cli.EXIT_OK
+    return EXIT_OK
 
 
 def print_results(title: str, results: list[tuple[str, float, int]]) -> None:

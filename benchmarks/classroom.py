@@ -26,6 +26,7 @@ from ecomarket import CONSUMERS
 from ecomarket.events import encode, user_created
 from terminal.broker.class_vhost import ephemeral_queue
 from terminal.config import CLASS_VHOST, KitError
+from terminal.exit_codes import EXIT_OK
 from tools.brokers.control.sync_channel import SyncChannel
 from tools.brokers.private import node
 from tools.brokers.private.node import Node, new_node
@@ -82,7 +83,7 @@ def main() -> int:
         with new_node(node.LOCAL_NODE) as broker:
             os.environ["RABBITMQ_URL"] = broker.url
             measure(broker, students)
-    return cli.EXIT_OK
+    return EXIT_OK
 
 
 def measure(broker: Node, students: int) -> None:

@@ -22,6 +22,7 @@ from terminal import cli, console
 from common import Settings, connect, exchange
 from common.plumbing.channels import Connection
 from terminal.broker.safe_deletion import delete_queues
+from terminal.exit_codes import EXIT_CHECK_FAILED, EXIT_OK
 from tools.brokers.discovery import stop_it_on_signals
 from tools.brokers.private.node import Node, new_node
 
@@ -56,7 +57,7 @@ def main() -> int:
     for way in [options.only] if options.only else WAYS:
         faults[way] = count_faults(WAYS[way], options.count)
         console.print_line(f"{way}: colas borradas {options.count}, fallos {faults[way]}")
-    return cli.EXIT_CHECK_FAILED if faults.get("kit") else cli.EXIT_OK
+    return EXIT_CHECK_FAILED if faults.get("kit") else EXIT_OK
 
 
 def count_faults(delete: Delete, count: int) -> int:

@@ -16,7 +16,7 @@ from datetime import datetime
 from pathlib import Path
 from typing import Any
 
-from terminal import cli, config, console
+from terminal import config, console
 from benchmarks import report
 from benchmarks.others import Peer
 from common.connection import connect
@@ -25,6 +25,7 @@ from common.publishing.channel import WINDOW, ConfirmedChannel
 from ecomarket import CONSUMERS
 from ecomarket.events import encode, properties, user_created
 from terminal.config.sources import OVERRIDDEN_ON_PURPOSE
+from terminal.exit_codes import EXIT_CHECK_FAILED
 from tools.brokers.private.node import Node
 from tools.system import wait
 from tools.system.supervisor import Supervised, kill_all, kill_new_processes_on_exit
@@ -53,7 +54,7 @@ POLL_S = 0.05
 class BenchError(config.KitError):
     """A measurement that is not valid."""
 
-    exit_code = cli.EXIT_CHECK_FAILED
+    exit_code = EXIT_CHECK_FAILED
 
 
 class Bench:

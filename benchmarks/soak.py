@@ -35,6 +35,7 @@ from ecomarket import CONSUMERS
 from ecomarket.outbox import Outbox
 from ecomarket.simulation import CRASH_CODE
 from terminal.config import KitError
+from terminal.exit_codes import EXIT_CHECK_FAILED, EXIT_OK
 from tests.faults import account
 from tests.faults.scene import SCRIPTS, USER, Scene, confirmed
 from tests.support.fault_proxy import Proxy
@@ -485,9 +486,9 @@ def main(argv: list[str] | None = None) -> int:
             soak.close()
     if soak.errors:
         console.print_line("Las cuentas no cuadran.", "error")
-        return cli.EXIT_CHECK_FAILED
+        return EXIT_CHECK_FAILED
     console.print_line("Las cuentas cuadran.", "ok")
-    return cli.EXIT_OK
+    return EXIT_OK
 
 
 class Parser(argparse.ArgumentParser):

@@ -19,6 +19,7 @@ import pytest
 from terminal import cli, console
 from common import exchange
 from terminal.config import _dotenv
+from terminal.exit_codes import EXIT_CHECK_FAILED, EXIT_INTERRUPTED, EXIT_OK
 from tests.support.kit import Kit, succeeded
 from tests.support.paths import PACKAGES, ROOT
 from tools import environment
@@ -143,9 +144,9 @@ def test_only_a_yes_changes_anything(question, request, shared_node):
         assert scene.state() == before, way
         assert functions >= set(QUESTIONS[question]) or way not in AT_A_TERMINAL, result
         if way == "Ctrl-C":
-            assert result.returncode == cli.EXIT_INTERRUPTED
+            assert result.returncode == EXIT_INTERRUPTED
         else:
-            assert (result.returncode == cli.EXIT_OK) == scene.is_optional, (way, result)
+            assert (result.returncode == EXIT_OK) == scene.is_optional, (way, result)
     succeeded(answered(scene, say_yes)[0])
     assert scene.state() != before
 
@@ -205,7 +206,7 @@ def test_a_class_is_reopened_without_a_question_but_a_new_student_needs_a_yes(cr
     kit.call_ok(*command.split(), "--yes")
     before = state()
     kit.call_ok(*command.split())
-    assert kit.call(*command.split(), "--students", "2").returncode == cli.EXIT_CHECK_FAILED
+    assert kit.call(*command.split(), "--students", "2").returncode == EXIT_CHECK_FAILED
     assert state() == before
 
 
@@ -227,7 +228,7 @@ def test_a_yes_to_deleting_the_class_does_not_cover_what_arrives_after_the_quest
 
     result, _ = answered(delete_the_class, hesitate)
     first, second, _ = result.stdout.split("¿Borrarlo todo?")
-    assert result.returncode == cli.EXIT_CHECK_FAILED and "0 eventos, y 2 usuarios" in first
+    assert result.returncode == EXIT_CHECK_FAILED and "0 eventos, y 2 usuarios" in first
     if arrives == "an event":
         assert "1 eventos, y 2 usuarios" in second and student.depth("email_queue") == 1
     else:
@@ -370,7 +371,7 @@ def install_test_tools(without_broker, monkeypatch):
     monkeypatch.setattr(dev_tools, "missing_python_packages", list)
     monkeypatch.setattr(dev_tools, "install", lambda *what: installed.append(what))
     monkeypatch.setattr(test_command, "COMPILED", ())
-    monkeypatch.setattr(test_command, "run_pytest", lambda *_: cli.EXIT_OK)
+    monkeypatch.setattr(test_command, "run_pytest", lambda *_: EXIT_OK)
     return Scene(without_broker, "kit.py test -- --version", installed.copy, is_optional=True)
 
 

@@ -13,6 +13,7 @@ from xml.sax.saxutils import escape
 
 from terminal import cli, console
 from terminal.config import DEFAULTS, ROOT
+from terminal.exit_codes import EXIT_OK
 from tools.brokers.private.node import Node
 from tools.system.child import ScriptProcess
 from tools.system.wait import wait_until
@@ -186,7 +187,7 @@ def main() -> int:
         node.start()
         write_pictures(node.url, node.management_url, ROOT / "docs" / "img")
     console.print_line("docs/img/terminales.svg, docs/img/watch.svg", "ok")
-    return cli.EXIT_OK
+    return EXIT_OK
 
 
 if __name__ == "__main__":

@@ -5,7 +5,7 @@ from collections import Counter
 from terminal import console
 from admin.dead_letters.lines import Key
 from ecomarket.dead_letters import DeadLetter
-from terminal.cli import EXIT_OK, EXIT_PARTLY
+from terminal.exit_codes import EXIT_OK, EXIT_PARTLY
 
 LINES_AT_MOST = 20  # for each outcome
 EVERY = 10_000  # After those lines, only one dead letter in this many is printed.

@@ -17,6 +17,7 @@ from common.plumbing.channels import Connection
 from terminal.broker.greeting import require_quorum_queues
 from terminal.config import TOPOLOGY_FILE, KitError, ScriptSettings
 from terminal.config.url_parts import NAME_BYTES
+from terminal.exit_codes import EXIT_OK, EXIT_PARTLY
 
 
 def delete_topology(options: Namespace) -> int:
@@ -145,7 +146,7 @@ def _delete_queues_and_report(
     console.print_notice(f"Colas borradas: {len(deleted)}, mensajes: {messages}.")
     if kept:
         console.print_error(why_kept(kept))
-    return cli.EXIT_PARTLY if kept else cli.EXIT_OK
+    return EXIT_PARTLY if kept else EXIT_OK
 
 
 def queues_of_consumer(connection: Connection, settings: ScriptSettings, name: str) -> list[Found]:

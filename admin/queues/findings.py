@@ -2,7 +2,8 @@
 
 from dataclasses import dataclass, replace
 
-from terminal import cli, console
+from terminal import console
+from terminal.exit_codes import EXIT_CHECK_FAILED, EXIT_OK, EXIT_PARTLY
 
 OK = "ok"
 FAILED = "failed"
@@ -42,9 +43,9 @@ def report(findings: list[Finding]) -> int:
     for advice in dict.fromkeys(finding.advice for finding in findings if finding.advice):
         console.print_error(advice)
     if any(finding.status == FAILED for finding in findings):
-        return cli.EXIT_CHECK_FAILED
+        return EXIT_CHECK_FAILED
     if any(finding.status == NOT_CHECKED for finding in findings):
         console.print_line("En lo que se ha podido comprobar no hay diferencias.")
-        return cli.EXIT_PARTLY
+        return EXIT_PARTLY
     console.print_line("✔ El exchange y las colas están como deben.", "ok")
-    return cli.EXIT_OK
+    return EXIT_OK

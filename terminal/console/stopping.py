@@ -15,9 +15,8 @@ from typing import Any
 
 from terminal import console
 from common.plumbing.process import STOP_SIGNALS, call_on_signal, set_signal_handler
+from terminal.exit_codes import EXIT_INTERRUPTED, EXIT_OK
 
-EXIT_OK = 0
-EXIT_INTERRUPTED = 130
 EXIT_TERMINATED = 143  # what a shell reports for a process that SIGTERM has ended
 SLOW_STOP_S = 1  # If stopping takes longer, SLOW_STOP is printed.
 SLOW_STOP = "Terminando lo que está en curso. Otro Ctrl-C lo corta; nada se pierde."

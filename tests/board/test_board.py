@@ -10,9 +10,9 @@ import threading
 import pika
 import pytest
 
-from terminal import cli
 from common.exchange import topology
 from terminal.config import KitError
+from terminal.exit_codes import EXIT_BAD_CONFIG, EXIT_INTERRUPTED
 from tests.support.board_process import BOARD, Board
 from tests.support.desk import Desk
 from tests.support.kit import Kit
@@ -344,7 +344,7 @@ def test_a_program_of_others_is_named_and_waited_for(up):
     cut_off = SyncChannel(wanted)
     board.process.process.send_signal(signal.SIGINT)
     board.process.wait_for("Siguen conectados")
-    assert board.process.interrupt() == cli.EXIT_INTERRUPTED
+    assert board.process.interrupt() == EXIT_INTERRUPTED
     wait_until(lambda: cut_off.is_closed, "the end of the connection")
 
 
@@ -421,7 +421,7 @@ def test_a_port_that_is_taken_is_one_sentence(kit, tmp_path):
             kit.environment(PYTHONPATH=str(ROOT)),
             tmp_path,
         )
-        assert ended.end() == cli.EXIT_BAD_CONFIG
+        assert ended.end() == EXIT_BAD_CONFIG
     assert ended.out == []
     assert ended.err == [
         f"Otro programa usa el puerto {port}: elige otro con --port, o quita la"

@@ -7,7 +7,7 @@ import sys
 
 import pytest
 
-from terminal import cli
+from terminal.exit_codes import EXIT_CHECK_FAILED, EXIT_OK
 from tests.support.docker import fake_docker, require_docker
 from tests.support.student_programs import solution, stage_solution, starter
 from tests.support.waiting import wait_until
@@ -63,8 +63,8 @@ def test_a_container_tells_a_solution_from_its_starter(number, docker, tmp_path,
     solved = tmp_path / f"reto{number}.py"
     solved.write_text(solution(number), encoding="utf-8")
     for file, code, verdict in (
-        (solved, cli.EXIT_OK, "VÁLIDO"),
-        (starter(number), cli.EXIT_CHECK_FAILED, "NO VÁLIDO"),
+        (solved, EXIT_OK, "VÁLIDO"),
+        (starter(number), EXIT_CHECK_FAILED, "NO VÁLIDO"),
     ):
         exit_code = grade.main(file, None, None, 1, yes=False)
         shown = capsys.readouterr().out
@@ -79,7 +79,7 @@ def test_the_solution_of_build_passes_every_stage_on_a_container(docker, tmp_pat
     file.write_text(stage_solution(8), encoding="utf-8")
     exit_code = build.main(file, None, 0, yes=False)
     shown = capsys.readouterr().out
-    assert exit_code == cli.EXIT_OK, shown
+    assert exit_code == EXIT_OK, shown
     assert "Arrancando con Docker" in shown and build.ALL_PASSED in shown
 
 

@@ -4,8 +4,8 @@ Put `.ci/rabbitmq-conda 3.9` first on PATH to run this file."""
 
 import pytest
 
-from terminal import cli
 from terminal.broker.greeting import read_greeting
+from terminal.exit_codes import EXIT_BAD_CONFIG
 from tests.support.board_process import Board
 from tests.support.kit import own_vhost
 from tests.support.smoke import definitions, smoke
@@ -41,7 +41,7 @@ def names_both_versions(text: str) -> bool:
 )
 def test_a_script_names_the_versions_and_the_way_out(kit, command):
     done = kit.run(*command.split())
-    assert done.returncode == cli.EXIT_BAD_CONFIG
+    assert done.returncode == EXIT_BAD_CONFIG
     assert names_both_versions(done.stderr) and WAY_OUT in done.stderr
     assert "--reset" not in done.stderr
 
@@ -56,7 +56,7 @@ def test_reset_deletes_no_queue_that_it_could_not_create_again(kit):
     kit.using(queue_type="classic").declare()
     before = definitions(kit)
     done = kit.run("setup_queues.py", "--reset", "--yes")
-    assert done.returncode == cli.EXIT_BAD_CONFIG and WAY_OUT in done.stderr
+    assert done.returncode == EXIT_BAD_CONFIG and WAY_OUT in done.stderr
     assert definitions(kit) == before
 
 
@@ -87,7 +87,7 @@ def test_the_demo_runs_on_classic_queues_and_says_so(kit):
 def test_a_command_that_needs_quorum_queues_says_so_in_one_sentence(kit, arguments):
     done = kit.run("kit.py", *arguments, timeout=180)
     [line] = done.stderr.splitlines()
-    assert done.returncode == cli.EXIT_BAD_CONFIG and names_both_versions(line)
+    assert done.returncode == EXIT_BAD_CONFIG and names_both_versions(line)
     assert WAY_OUT not in line  # it would not help
 
 

@@ -33,7 +33,7 @@ from common.retry import failed_copy
 from ecomarket import CONSUMERS, EXCHANGE
 from ecomarket.events import decode, encode, now, properties, user_created
 from ecomarket.outbox import Outbox
-from terminal.cli import EXIT_BAD_CONFIG, EXIT_NO_BROKER
+from terminal.exit_codes import EXIT_BAD_CONFIG, EXIT_NO_BROKER
 from tests.faults import account, service
 from tests.faults.scene import SCRIPTS, USER
 from tests.support.kit import Kit

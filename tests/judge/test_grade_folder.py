@@ -8,8 +8,8 @@ from contextlib import nullcontext
 
 import pytest
 
-from terminal import cli
 from terminal.config import ConfigError
+from terminal.exit_codes import EXIT_OK, EXIT_PARTLY
 from tests.support.grading import grade_all, rows
 from tests.support.paths import ROOT
 from tests.support.student_programs import NUMBERS, changed, solution, starter
@@ -90,7 +90,7 @@ def test_each_program_of_a_folder_has_its_row_whatever_the_others_do(
         (tmp_path / "entregas" / name).write_text(text, encoding="utf-8")
     notes = tmp_path / "notas.csv"
     notes.write_text(RELEASED_TABLES["b942c0e"], encoding="utf-8-sig")
-    assert grade_all(tmp_path / "entregas", notes) == cli.EXIT_OK
+    assert grade_all(tmp_path / "entregas", notes) == EXIT_OK
 
     found = rows(notes)
     assert [*found] == ["'=1+1 reto4.py", *map(os.path.normpath, [*given][1:])]
@@ -196,7 +196,7 @@ def assert_refused(notes, capsys):
 def test_a_table_of_grade_is_replaced_and_that_is_said_first(text, notes, capsys):
     notes.write_text(text, encoding="utf-8-sig")
     for _ in "the released table", "the new one":
-        assert grade_all(notes.parent, notes) == cli.EXIT_OK
+        assert grade_all(notes.parent, notes) == EXIT_OK
         assert "se sustituye" in capsys.readouterr().out.partition("1 de 1")[0]
         assert [*rows(notes)] == [starter(1).name]
 
@@ -221,9 +221,9 @@ def test_a_remark_added_to_a_sentence_of_the_table_is_kept(notes, capsys):
 def test_a_moved_table_is_kept_as_a_backup_that_gets_no_row(text, notes, capsys):
     notes.write_text(text, encoding="utf-8-sig")
     before = notes.read_bytes()
-    assert grade_all(notes.parent, notes) == cli.EXIT_OK
+    assert grade_all(notes.parent, notes) == EXIT_OK
     assert f"se conserva en {notes}.orig." in capsys.readouterr().out
-    assert grade_all(notes.parent, notes) == cli.EXIT_OK  # Its digest now proves it unchanged.
+    assert grade_all(notes.parent, notes) == EXIT_OK  # Its digest now proves it unchanged.
     assert [file.read_bytes() for file in notes.parent.glob("notas.csv.*")] == [before]
     assert [*rows(notes)] == [starter(1).name]
 
@@ -233,7 +233,7 @@ def test_an_earlier_backup_of_the_table_stays_and_a_later_one_gets_no_row_either
     earlier.write_bytes(b"earlier")
     notes.write_bytes(OWN_TABLE.encode())
     for _ in range(2):
-        assert grade_all(notes.parent, notes) == cli.EXIT_OK
+        assert grade_all(notes.parent, notes) == EXIT_OK
     assert (earlier.read_bytes(), later.read_bytes()) == (b"earlier", OWN_TABLE.encode())
     assert [*rows(notes)] == [starter(1).name]
 
@@ -244,7 +244,7 @@ def test_a_replaced_table_keeps_its_link_and_its_permissions(notes):
     target.write_bytes(OWN_TABLE.encode())
     target.chmod(0o600)
     notes.symlink_to(target)
-    assert grade_all(notes.parent, notes) == cli.EXIT_OK
+    assert grade_all(notes.parent, notes) == EXIT_OK
     assert notes.is_symlink() and [*rows(target)] == [starter(1).name]
     backup = notes.with_name("notas.csv.orig")
     assert backup.read_bytes() == OWN_TABLE.encode()
@@ -258,7 +258,7 @@ def test_a_moved_table_is_replaced_on_a_drive_that_refuses_chmod(notes, monkeypa
     notes.write_bytes(OWN_TABLE.encode())
     monkeypatch.setattr(os, "chmod", refuse)
     for _ in range(2):
-        assert grade_all(notes.parent, notes) == cli.EXIT_OK
+        assert grade_all(notes.parent, notes) == EXIT_OK
     assert [file.read_bytes() for file in notes.parent.glob("notas.csv.*")] == [OWN_TABLE.encode()]
     assert [*rows(notes)] == [starter(1).name]
 
@@ -316,7 +316,7 @@ def test_the_judge_works_in_the_students_vhost_and_leaves_it_as_it_was(laptop, t
     before = there()
     file = tmp_path / "reto4.py"
     file.write_text(solution(4), encoding="utf-8")
-    assert grade.main(file, None, [4, 5], 1, yes=False) == cli.EXIT_PARTLY
+    assert grade.main(file, None, [4, 5], 1, yes=False) == EXIT_PARTLY
     shown = capsys.readouterr().out
     assert "el juez trabaja en tu vhost" in shown
     assert "Veredicto del reto 4: VÁLIDO" in shown
@@ -325,7 +325,7 @@ def test_the_judge_works_in_the_students_vhost_and_leaves_it_as_it_was(laptop, t
 
 
 def test_a_challenge_that_kills_the_broker_needs_rabbitmq_and_says_so(laptop, capsys):
-    assert grade.main(starter(5), None, None, 1, yes=False) == cli.EXIT_PARTLY
+    assert grade.main(starter(5), None, None, 1, yes=False) == EXIT_PARTLY
     assert "instala RabbitMQ en este equipo" in capsys.readouterr().out
 
 
@@ -337,7 +337,7 @@ def test_a_command_with_its_url_in_it_has_no_guard_and_is_told_so_at_once(
     monkeypatch.setattr(brokers, "new_node", lambda *_: pytest.fail("it starts a broker"))
     (tmp_path / "reto1.py").write_text(IN_IT, encoding="utf-8")
     monkeypatch.chdir(tmp_path)
-    assert grade.main(None, f'"{sys.executable}" reto1.py', [1], 1, yes=True) == cli.EXIT_PARTLY
+    assert grade.main(None, f'"{sys.executable}" reto1.py', [1], 1, yes=True) == EXIT_PARTLY
     [verdict] = (line for line in capsys.readouterr().out.splitlines() if "Veredicto" in line)
     assert "SIN CALIFICAR: la línea 12 lleva escrita la dirección de un broker, y" in verdict
     assert 'os.environ["RABBITMQ_URL"]' in verdict and "luna" not in verdict

@@ -3,7 +3,7 @@
 import pytest
 
 from common import connection
-from terminal.cli import EXIT_PARTLY
+from terminal.exit_codes import EXIT_PARTLY
 from tests.support.refusals import PUBLISHER, USER
 
 SLOWLY = "--rate", "5"

@@ -4,12 +4,12 @@ from dataclasses import replace
 
 import pytest
 
-from terminal import cli
 from admin.queues import freeing
 from common import exchange
 from common.exchange import DEAD_LETTER_QUEUE as DLQ
 from common.exchange import EXCHANGE
 from ecomarket import CONSUMERS
+from terminal.exit_codes import EXIT_CHECK_FAILED
 from tests.support.names import declare_as_a_student, queues_of
 from tests.support.refusals import DEAD, EMAIL, PUBLISHER, SETUP, SIMULATOR, USER, assert_refused
 from tests.support.waiting import wait_until
@@ -39,7 +39,7 @@ def test_looking_at_an_empty_broker_takes_no_name(kit, tmp_path):
         (DEAD, "--export", str(tmp_path / "fallidos.jsonl")),
     ):
         kit.call_ok(*command)
-    assert kit.call(SETUP, "--check").returncode == cli.EXIT_CHECK_FAILED
+    assert kit.call(SETUP, "--check").returncode == EXIT_CHECK_FAILED
     assert "ninguna cola del broker choca" in kit.run("kit.py", "doctor").stdout
     kit.start(SETUP, "--watch").wait_for("no hay colas")
     assert queues_of(kit) == set()

@@ -23,8 +23,9 @@ from time import sleep
 from typing import Any
 from urllib.parse import parse_qs
 
-from terminal import cli, console
+from terminal import console
 from terminal.config import KitError
+from terminal.exit_codes import EXIT_USAGE
 from terminal.sentences.problems import sentence
 from terminal.windows import as_typed_here
 from tools.board.export import PAGE_DIR, render_index_page, render_standalone_page
@@ -132,7 +133,7 @@ class BoardRequestHandler(BaseHTTPRequestHandler):
             reply = {"question": str(question), "title": question.title, "yes": question.yes}
             reply["asked"] = question.id
         except KitError as error:
-            is_invalid = error.exit_code == cli.EXIT_USAGE
+            is_invalid = error.exit_code == EXIT_USAGE
             status = HTTPStatus.BAD_REQUEST if is_invalid else HTTPStatus.CONFLICT
             reply["error"] = as_typed_here(sentence(error))
         except Exception as error:

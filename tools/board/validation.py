@@ -4,8 +4,8 @@ from collections.abc import Callable, Collection, Mapping
 from typing import Any
 
 from ecomarket.formats.fields import BAD_NAME, NAME
-from terminal.cli import EXIT_USAGE
 from terminal.config import KitError
+from terminal.exit_codes import EXIT_USAGE
 
 MAX_EVENTS = 100_000  # published by one request
 MAX_NAMES = 10  # in one request; the publisher runs once for each

@@ -22,8 +22,8 @@ from common.plumbing.channels import Connection
 from ecomarket import simulation
 from terminal.broker.asking import ask, has_exchange
 from terminal.broker.safe_deletion import delete_queues
-from terminal.cli import EXIT_NO_BROKER
 from terminal.config import EXCHANGE, KitError, ScriptSettings
+from terminal.exit_codes import EXIT_NO_BROKER
 from tools.system.wait import wait_until
 
 # A user who may declare the kit's queues, by the beginning of their names, may declare these too.

@@ -7,6 +7,7 @@ from urllib.parse import urlsplit
 
 from terminal import cli, config, console
 from terminal.config import KitError, ScriptSettings
+from terminal.exit_codes import EXIT_CHECK_FAILED
 from terminal.urls import LOCAL_HOSTS, BrokerUrl, endpoints, url_host
 from tools.brokers import lifecycle
 from tools.brokers.control.accounts import GUEST_HASH_PARAMETER
@@ -140,7 +141,7 @@ def _ensure_local_broker(
     if not broker or broker.is_managed:
         broker = lifecycle.up(yes, reopens_class=False)
     if not broker:
-        sys.exit(cli.EXIT_CHECK_FAILED)
+        sys.exit(EXIT_CHECK_FAILED)
     if broker.is_managed:
         return ClassroomBroker(broker, chosen)
     return _check_reachable(_require_external_broker(settings, host))

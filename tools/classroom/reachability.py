@@ -9,8 +9,9 @@ import socket
 import sys
 from contextlib import suppress
 
-from terminal import cli, config, console
+from terminal import config, console
 from terminal.config.url_parts import MANAGEMENT_PORT
+from terminal.exit_codes import EXIT_NO_BROKER
 from terminal.urls import AMQP_PORTS, BrokerUrl
 from tools.brokers.control.probes import answers_amqp
 
@@ -20,7 +21,7 @@ CONNECT_TIMEOUT_S = 5
 class BrokerUnreachable(config.KitError):
     """No broker answers at the address."""
 
-    exit_code = cli.EXIT_NO_BROKER
+    exit_code = EXIT_NO_BROKER
 
 
 def describe_url_typo(url: str) -> str:

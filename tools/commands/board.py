@@ -11,7 +11,8 @@ import webbrowser
 from argparse import Namespace
 from contextlib import ExitStack
 
-from terminal import cli, config, console
+from terminal import config, console
+from terminal.exit_codes import EXIT_INTERRUPTED, EXIT_OK
 from tools.board.app import Board
 from tools.board.server import Server
 from tools.brokers import discovery
@@ -41,11 +42,7 @@ def main(port: int | None, browser: bool, yes: bool) -> int:
             _open_browser(server.url)
         while not wait_until(lambda: interrupts.count, REFRESH_S, POLL_S):
             board.refresh()
-        return (
-            cli.EXIT_OK
-            if board.detach_and_drain(lambda: interrupts.count > 1)
-            else cli.EXIT_INTERRUPTED
-        )
+        return EXIT_OK if board.detach_and_drain(lambda: interrupts.count > 1) else EXIT_INTERRUPTED
 
 
 class InterruptCounter:
@@ -62,7 +59,7 @@ class InterruptCounter:
     def _on_signal(self, *_: object) -> None:
         self.count += 1
         if self.count > 2:
-            os._exit(cli.EXIT_INTERRUPTED)
+            os._exit(EXIT_INTERRUPTED)
 
 
 def start_web_server(port: int | None, board: Board) -> Server:

@@ -2,7 +2,8 @@
 
 from argparse import Namespace
 
-from terminal import cli, config, console
+from terminal import config, console
+from terminal.exit_codes import EXIT_CHECK_FAILED, EXIT_NO_BROKER, EXIT_OK
 from terminal.urls import masked
 from tools.brokers import lifecycle
 from tools.brokers.discovery import find_broker
@@ -15,20 +16,20 @@ def run(arguments: Namespace) -> int:
 
 
 def run_up(yes: bool) -> int:
-    return cli.EXIT_OK if lifecycle.up(yes) else cli.EXIT_CHECK_FAILED
+    return EXIT_OK if lifecycle.up(yes) else EXIT_CHECK_FAILED
 
 
 def run_down() -> int:
-    return cli.EXIT_OK if lifecycle.down() else cli.EXIT_CHECK_FAILED
+    return EXIT_OK if lifecycle.down() else EXIT_CHECK_FAILED
 
 
 def run_status() -> int:
     settings = config.load()
     if broker := find_broker(settings=settings):
         lifecycle.describe(broker)
-        return cli.EXIT_OK
+        return EXIT_OK
     console.print_line(
         f"Ningún broker responde en {masked(settings.urls[0])}."
         " Arráncalo con python kit.py broker up o revisa RABBITMQ_URL."
     )
-    return cli.EXIT_NO_BROKER
+    return EXIT_NO_BROKER

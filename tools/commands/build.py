@@ -11,6 +11,7 @@ from pathlib import Path
 from pika.exceptions import AMQPError
 
 from terminal import cli, config, console
+from terminal.exit_codes import EXIT_CHECK_FAILED, EXIT_OK, EXIT_PARTLY
 from terminal.sentences.causes import describe
 from tools.brokers.kinds.base import NoBroker
 from tools.judge import brokers
@@ -220,9 +221,9 @@ def _store_and_print_result(
     The verdict comes last, because the evidence and a hint may be longer than the screen.
     """
     fields = result.as_json() | {"course": build.is_course_consumer}
-    code = cli.EXIT_OK
+    code = EXIT_OK
     if result.undecided:
-        code = cli.EXIT_PARTLY
+        code = EXIT_PARTLY
         _print_warnings(result)
         console.print_line(f"\nSin resultado: {result.undecided_reason}.", "warn")
     else:
@@ -230,7 +231,7 @@ def _store_and_print_result(
             build.progress_file, build.progress_key, result, new_hints, fingerprint
         )
         if failure := result.failure:
-            code = cli.EXIT_CHECK_FAILED
+            code = EXIT_CHECK_FAILED
             passed_before = stored.best >= failure.stage
             hints = build.hints_for_failure(failure)[: stored.hints] if new_hints else []
             fields |= {"passed_before": passed_before, "hints": hints}
@@ -242,7 +243,7 @@ def _store_and_print_result(
                     f"Etapas: {result.passed} de {result.total}.{NEXT_HINT[len(hints)]}"
                 )
         elif result.unchecked:
-            code = cli.EXIT_PARTLY
+            code = EXIT_PARTLY
             _print_warnings(result)
             console.print_line(f"\n{PARTLY_CHECKED.format(passed=result.passed)}", "warn")
         elif not console.is_json_mode():

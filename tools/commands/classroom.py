@@ -8,6 +8,7 @@ from pathlib import Path
 from terminal import cli, config, console
 from terminal.broker.greeting import read_greeting, require_quorum_queues
 from terminal.config import KitError, ScriptSettings
+from terminal.exit_codes import EXIT_CHECK_FAILED, EXIT_OK
 from terminal.urls import BrokerUrl
 from tools.brokers import discovery, lifecycle
 from tools.brokers.control.management import AdminClient
@@ -74,7 +75,7 @@ def run_up(
         if new_users and not _confirm_account_creation(
             target.broker, len(new_users), url is not None, yes
         ):
-            return cli.EXIT_CHECK_FAILED
+            return EXIT_CHECK_FAILED
     provisioning.create_classroom(target, administrator, classroom, listed, existing)
     if console.is_json_mode():
         console.print_json(
@@ -87,7 +88,7 @@ def run_up(
     _print_next_steps(classroom, existing)
     if faults:
         console.print_line(faults, "warn")
-    return cli.EXIT_OK
+    return EXIT_OK
 
 
 def _confirm_account_creation(broker: Broker, accounts: int, has_url_flag: bool, yes: bool) -> bool:
@@ -175,7 +176,7 @@ def run_show(url: str | None = None, management_url: str | None = None) -> int:
         console.print_line(
             "No hay ninguna clase: python kit.py classroom up --names alumnos.csv la crea."
         )
-        return cli.EXIT_OK
+        return EXIT_OK
     settings = _load_settings(url, management_url)
     target = access.require_running_broker(classroom, settings)
     administrator = _create_admin_client(target, settings)
@@ -192,7 +193,7 @@ def run_show(url: str | None = None, management_url: str | None = None) -> int:
         )
     if target.broker.is_managed:
         warn_if_classroom_closed(*BrokerUrl(classroom.address).address)
-    return cli.EXIT_OK
+    return EXIT_OK
 
 
 def _print_status_table(students: list[StudentStatus], names: dict[str, str]) -> None:
@@ -224,7 +225,7 @@ def run_down(yes: bool, url: str | None = None, management_url: str | None = Non
     classroom = store.load()
     if not classroom:
         console.print_line("No hay ninguna clase que quitar.")
-        return cli.EXIT_OK
+        return EXIT_OK
     settings = _load_settings(url, management_url)
     try:
         target = access.require_running_broker(classroom, settings)
@@ -252,8 +253,8 @@ def run_down(yes: bool, url: str | None = None, management_url: str | None = Non
         for command in network.commands_to_close_firewall(classroom.ports):
             console.print_line(f"Si abriste el cortafuegos, ciérralo: {command}")
     if classroom.started and not lifecycle.down():
-        return cli.EXIT_CHECK_FAILED
-    return cli.EXIT_OK
+        return EXIT_CHECK_FAILED
+    return EXIT_OK
 
 
 def _fetch_deletion_preview(

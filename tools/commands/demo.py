@@ -11,6 +11,7 @@ from admin.queues import status
 from common.connection import connect
 from terminal.broker.greeting import read_greeting
 from terminal.config import ScriptSettings
+from terminal.exit_codes import EXIT_CHECK_FAILED, EXIT_OK
 from tools.brokers import discovery
 from tools.brokers.demo_queues import EMAIL
 from tools.commands.demo_runner import DemoRunner, DemoScript
@@ -51,9 +52,9 @@ def main(yes: bool, full: bool) -> int:
         console.print_line(
             "La demo no salió como se esperaba. Se ha parado en la línea con ✘.", "error"
         )
-        return cli.EXIT_CHECK_FAILED
+        return EXIT_CHECK_FAILED
     console.print_line("Todo salió como se esperaba. No queda nada en marcha.", "ok")
-    return cli.EXIT_OK
+    return EXIT_OK
 
 
 def choose_queue_type(settings: ScriptSettings) -> str:

@@ -21,6 +21,7 @@ from terminal import cli, config, console
 from admin.queues.findings import COLOURS, FAILED, MARKS, NOT_CHECKED, OK, WARNING
 from ecomarket import CONSUMERS
 from terminal.broker.greeting import Greeting, read_greeting, speaks_tls
+from terminal.exit_codes import EXIT_CHECK_FAILED, EXIT_OK
 from terminal.sentences import moved_venv
 from terminal.urls import LOCAL_HOSTS, BrokerUrl
 from tools import environment
@@ -64,7 +65,7 @@ def main() -> int:
     statuses = [status for status, _ in findings]
     if FAILED in statuses:
         console.print_error(f"Cosas que arreglar: {statuses.count(FAILED)} (líneas con ✘).")
-        return cli.EXIT_CHECK_FAILED
+        return EXIT_CHECK_FAILED
     if WARNING in statuses:
         warnings = statuses.count(WARNING)
         console.print_line(f"Avisos: {warnings} (líneas con !). La demo: python kit.py demo")
@@ -72,7 +73,7 @@ def main() -> int:
         console.print_line("Lo comprobado está bien; lo demás lleva ?. La demo: python kit.py demo")
     else:
         console.print_line("Todo listo. La demo: python kit.py demo", "ok")
-    return cli.EXIT_OK
+    return EXIT_OK
 
 
 def python() -> Iterator[Finding]:

@@ -13,6 +13,7 @@ from pathlib import Path
 from terminal import cli, console
 from terminal.broker.greeting import require_quorum_queues
 from terminal.config import ROOT
+from terminal.exit_codes import EXIT_CHECK_FAILED, EXIT_OK, EXIT_PARTLY
 from tools.commands import grade_checklist
 from tools.judge import brokers
 from tools.judge.challenges.grading import grade
@@ -192,8 +193,8 @@ def _grade_by_stages(broker: DisposableBroker | str, file: Path, problem: str, s
 
 def _exit_code_for_verdicts(verdicts: set[Verdict]) -> int:
     if "invalid" in verdicts:
-        return cli.EXIT_CHECK_FAILED
-    return cli.EXIT_OK if verdicts == {"valid"} else cli.EXIT_PARTLY
+        return EXIT_CHECK_FAILED
+    return EXIT_OK if verdicts == {"valid"} else EXIT_PARTLY
 
 
 def _grade_folder(
@@ -237,7 +238,7 @@ def _grade_folder(
     if csv_file:
         summary += f" La tabla está en {csv_file}."
     console.print_line(f"\n{summary}")
-    return cli.EXIT_OK
+    return EXIT_OK
 
 
 def _grade_group(

@@ -6,6 +6,7 @@ from argparse import Namespace
 from pathlib import Path
 
 from terminal import cli, console
+from terminal.exit_codes import EXIT_OK
 from tools.judge import brokers
 from tools.judge.checklist import projects
 from tools.judge.checklist.grading import COLUMNS, ITEMS, Row, check_project, is_unedited_row
@@ -42,7 +43,7 @@ def run(arguments: Namespace, state: Path) -> int:
             _print_table(rows)
     if arguments.csv:
         console.print_line(f"\nLa tabla está en {arguments.csv}.")
-    return cli.EXIT_OK
+    return EXIT_OK
 
 
 def _print_step(step: str) -> None:

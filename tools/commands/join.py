@@ -11,10 +11,11 @@ from http.client import HTTPException
 from pathlib import Path
 from urllib.error import HTTPError
 
-from terminal import cli, config, console
+from terminal import config, console
 from common.plumbing.waiting import breakable
 from terminal.config import CLASS_VHOST
 from terminal.config.url_parts import MANAGEMENT_PORT
+from terminal.exit_codes import EXIT_OK
 from terminal.management import default_address, direct_opener
 from terminal.urls import BrokerUrl, endpoints, masked
 from tools import environment
@@ -64,7 +65,7 @@ def main(url: str, management_url: str | None, yes: bool) -> int:
     save_to_dotenv(values)
     warn_of_env_overrides(values)
     print_next_steps(url)
-    return cli.EXIT_OK
+    return EXIT_OK
 
 
 def save_to_dotenv(values: dict[str, str]) -> None:

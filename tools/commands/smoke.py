@@ -3,8 +3,15 @@
 from argparse import Namespace
 from dataclasses import asdict
 
-from terminal import cli, config, console
+from terminal import config, console
 from admin.queues.findings import FAILED, NOT_CHECKED, OK, WARNING, print_finding
+from terminal.exit_codes import (
+    EXIT_BAD_CONFIG,
+    EXIT_CHECK_FAILED,
+    EXIT_NO_BROKER,
+    EXIT_OK,
+    EXIT_PARTLY,
+)
 from tools.smoke.checks import SmokeTest, StepResult
 
 
@@ -15,7 +22,7 @@ def run(arguments: Namespace) -> int:
         print_step(step)
         steps.append(step)
     code, sentence = exit_code_and_summary(steps)
-    console.print_line(sentence, "ok" if code == cli.EXIT_OK else "error")
+    console.print_line(sentence, "ok" if code == EXIT_OK else "error")
     return code
 
 
@@ -37,20 +44,20 @@ def exit_code_and_summary(steps: list[StepResult]) -> tuple[int, str]:
     codes = {finding.code for finding in findings}
     if not any(step.name == "connect" and step.finding.status == OK for step in steps):
         if "login" in codes:
-            return cli.EXIT_BAD_CONFIG, "El broker no deja entrar: no se ha probado nada."
+            return EXIT_BAD_CONFIG, "El broker no deja entrar: no se ha probado nada."
         if "limit" in codes:
             return (
-                cli.EXIT_CHECK_FAILED,
+                EXIT_CHECK_FAILED,
                 "El broker no admite otra conexión: no se ha probado nada.",
             )
-        return cli.EXIT_NO_BROKER, "No responde ningún broker: no se ha probado nada."
+        return EXIT_NO_BROKER, "No responde ningún broker: no se ha probado nada."
     if FAILED in statuses:
-        return cli.EXIT_CHECK_FAILED, f"Hay fallos: {statuses.count(FAILED)} (líneas con ✘)."
+        return EXIT_CHECK_FAILED, f"Hay fallos: {statuses.count(FAILED)} (líneas con ✘)."
     if "own_names" in codes:
-        return cli.EXIT_PARTLY, "El broker deja entrar, pero no se ha podido probar si funciona."
+        return EXIT_PARTLY, "El broker deja entrar, pero no se ha podido probar si funciona."
     sentence = "El mensaje de prueba hizo todo el recorrido."
     if WARNING in statuses:
         sentence += f" Avisos: {statuses.count(WARNING)} (líneas con !)."
     if NOT_CHECKED in statuses:
         sentence += f" Sin comprobar: {statuses.count(NOT_CHECKED)} (líneas con ?)."
-    return cli.EXIT_OK, sentence
+    return EXIT_OK, sentence

@@ -13,8 +13,9 @@ from argparse import Namespace
 from contextlib import suppress
 from pathlib import Path
 
-from terminal import cli, console
+from terminal import console
 from terminal.config import ROOT, ConfigError, KitError
+from terminal.exit_codes import EXIT_OK
 from tools import VERSION
 
 COMMON = ROOT / "common"
@@ -50,7 +51,7 @@ def main(folder: Path) -> int:
         " ejemplos, en inglés, en docs/en/services/your-project.md del kit.",
         "ok",
     )
-    return cli.EXIT_OK
+    return EXIT_OK
 
 
 def derive_package_name(folder_name: str) -> str:

@@ -15,6 +15,7 @@ from pathlib import PurePosixPath
 from terminal import cli, console
 from terminal.broker.greeting import require_quorum_queues
 from terminal.config import ROOT, KitError
+from terminal.exit_codes import EXIT_CHECK_FAILED, EXIT_INTERRUPTED, EXIT_NO_BROKER, EXIT_OK
 from terminal.namesakes import PACKAGES
 from tools.brokers import discovery
 from tools.brokers.for_tests import new_shared_broker
@@ -51,7 +52,7 @@ def run(arguments: Namespace) -> int:
     if arguments.changed:
         return run_changed(arguments)
     code = run_tests(arguments)
-    if is_quick(arguments) and code != cli.EXIT_INTERRUPTED:
+    if is_quick(arguments) and code != EXIT_INTERRUPTED:
         console.print_line(LEFT_OUT.format(faults="" if arguments.faults else FAULTS))
     return code
 
@@ -61,7 +62,7 @@ def run_changed(arguments: Namespace) -> int:
     changes = changed_files(ROOT, arguments.changed)
     if not changes:
         console.print_line(NO_CHANGE.format(commit=arguments.changed))
-        return cli.EXIT_CHECK_FAILED
+        return EXIT_CHECK_FAILED
     tests = find_tests(ROOT)
     reached: set[str] = set()
     for change in changes:
@@ -71,7 +72,7 @@ def run_changed(arguments: Namespace) -> int:
             break
     console.print_line(f"Se ejecutan {len(reached)} de {len(tests)} archivos de pruebas.")
     code = run_tests(arguments, sorted(reached))
-    if code != cli.EXIT_INTERRUPTED:
+    if code != EXIT_INTERRUPTED:
         print_unreached(tests - reached)
         if not (arguments.faults or arguments.all):
             console.print_line(NO_FAULTS)
@@ -95,8 +96,8 @@ def run_tests(arguments: Namespace, files: Sequence[str] = ()) -> int:
     except NoBroker:
         console.print_line("No hay broker: se ejecutan solo las pruebas que no lo necesitan.")
         options = pytest_options(arguments, has_broker=False)
-        if run_pytest([*worker_options(arguments), *options, *files]) == cli.EXIT_INTERRUPTED:
-            return cli.EXIT_INTERRUPTED
+        if run_pytest([*worker_options(arguments), *options, *files]) == EXIT_INTERRUPTED:
+            return EXIT_INTERRUPTED
         raise
 
 
@@ -116,9 +117,9 @@ def run_with_broker(arguments: Namespace, files: Sequence[str]) -> int:
         require_quorum_queues(broker.url, "ejecutar las pruebas")
         code = run_pytest([*worker_options(arguments), *options], variables_for(broker))
     needs_nodes = arguments.all or arguments.faults or arguments.only_broker
-    if needs_nodes and isinstance(broker, Container) and code == cli.EXIT_OK:
+    if needs_nodes and isinstance(broker, Container) and code == EXIT_OK:
         console.print_error(NO_NODES)
-        return cli.EXIT_NO_BROKER
+        return EXIT_NO_BROKER
     return code
 
 
@@ -218,7 +219,7 @@ def run_pytest(options: list[str], variables: dict[str, str] | None = None) -> i
         return process.wait()
     except KeyboardInterrupt:
         process.wait()  # pytest also receives the Ctrl-C, and stops its brokers
-        return cli.EXIT_INTERRUPTED
+        return EXIT_INTERRUPTED
     except SystemExit:  # SIGTERM or SIGHUP, which may have reached only this process
         process.terminate()
         process.wait()

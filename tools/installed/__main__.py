@@ -20,6 +20,7 @@ sys.path.insert(0, str(Path(__file__).parent / "kit"))
 
 import kit
 from terminal import cli, console
+from terminal.exit_codes import EXIT_OK, EXIT_PARTLY
 from tools import environment
 from tools.commands import take
 
@@ -40,7 +41,7 @@ def run(argv: list[str]) -> int:
     command = argv[0] if argv else "--help"
     if command == "--version":
         console.print_line(f"{NAME} {metadata.version(NAME)}")
-        return cli.EXIT_OK
+        return EXIT_OK
     if command == "init":
         return init.main(parsed(init.parser().parse_args, argv[1:]))
     if command == "take":  # it needs no folder of the kit
@@ -50,7 +51,7 @@ def run(argv: list[str]) -> int:
         parser.prog = NAME
         parser.epilog = MORE_HELP
         console.print_line(parser.format_help().rstrip())
-        return cli.EXIT_OK
+        return EXIT_OK
     folder = init.nearest()
     if folder is None:
         parsed(kit.parse, argv)  # Parse first, so that a wrong option or --help creates no folder.
@@ -59,7 +60,7 @@ def run(argv: list[str]) -> int:
         folder = Path(init.FOLDER)
         console.print_line(f"Aquí no hay ningún kit: se crea en la carpeta {folder}.")
         if init.copy(folder):
-            return cli.EXIT_PARTLY
+            return EXIT_PARTLY
     sys.argv = [str(folder / "kit.py"), *argv]
     environment.run_again_inside(Path(sys.executable))
 

@@ -12,7 +12,8 @@ from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import Path
 
-from terminal import cli, config, console
+from terminal import config, console
+from terminal.exit_codes import EXIT_OK, EXIT_PARTLY
 from tools.commands.arguments import KitArgumentParser
 from tools.system.own_files import move_to_backup
 
@@ -55,7 +56,7 @@ def main(arguments: Namespace) -> int:
     if folder.resolve() != Path.cwd():
         console.print_line(f"  cd {quoted(folder)}")
     console.print_line("  python3 kit.py demo --yes")
-    return cli.EXIT_PARTLY if differing else cli.EXIT_OK
+    return EXIT_PARTLY if differing else EXIT_OK
 
 
 def nearest() -> Path | None:

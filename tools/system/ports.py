@@ -5,8 +5,8 @@ import random
 import socket
 from collections.abc import Iterator
 
-from terminal.cli import EXIT_NO_BROKER
 from terminal.config import KitError
+from terminal.exit_codes import EXIT_NO_BROKER
 
 # These lie below the range that operating systems use for outgoing connections, so no connection
 # takes a server's port while that server restarts.

@@ -11,9 +11,10 @@ from http.client import HTTPException
 from typing import Any
 from urllib.error import HTTPError
 
-from terminal import cli, console
+from terminal import console
 from common.plumbing.waiting import breakable
 from terminal.config import ConfigError, KitError, ScriptSettings
+from terminal.exit_codes import EXIT_NO_BROKER
 from terminal.management import ManagementClient, default_address
 from tools.system.wait import wait_until
 
@@ -25,7 +26,7 @@ POLL_S = 0.2
 class ApiUnreachable(KitError):
     """No management API answers at the address."""
 
-    exit_code = cli.EXIT_NO_BROKER
+    exit_code = EXIT_NO_BROKER
 
 
 class NotFound(KitError):

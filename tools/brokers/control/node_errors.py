@@ -2,8 +2,8 @@
 
 import re
 
-from terminal.cli import EXIT_NO_BROKER
 from terminal.config import KitError
+from terminal.exit_codes import EXIT_NO_BROKER
 
 ERROR_PREFIX = re.compile(r"^.*\[error\] (<[\d.]+> )?")
 

@@ -5,8 +5,9 @@ discovery.find_broker() returns one of them. Standard library only.
 
 from abc import ABC, abstractmethod
 
-from terminal import cli, console
+from terminal import console
 from terminal.config import KitError
+from terminal.exit_codes import EXIT_NO_BROKER
 from terminal.urls import BrokerUrl, masked
 from tools.brokers.control.probes import answers_amqp
 from tools.system.ports import is_local_address
@@ -15,7 +16,7 @@ from tools.system.ports import is_local_address
 class NoBroker(KitError):
     """No broker answers, or none can be started."""
 
-    exit_code = cli.EXIT_NO_BROKER
+    exit_code = EXIT_NO_BROKER
 
 
 class Broker(ABC):

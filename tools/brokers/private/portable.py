@@ -13,8 +13,9 @@ import zipfile
 import zlib
 from pathlib import Path
 
-from terminal import cli, console
+from terminal import console
 from terminal.config import KitError
+from terminal.exit_codes import EXIT_NO_BROKER
 from tools.system.packages import OFFLINE_FOLDER
 
 FOLDER = OFFLINE_FOLDER
@@ -27,7 +28,7 @@ INSTALL_HINT = (
 
 
 class UnpackError(KitError):
-    exit_code = cli.EXIT_NO_BROKER
+    exit_code = EXIT_NO_BROKER
 
 
 def find_archives() -> dict[str, Path]:
