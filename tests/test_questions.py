@@ -59,13 +59,13 @@ QUESTIONS = {
 }
 NOT_QUESTIONS = {
     "_reaper.main",  # it waits for a pipe to close
-    "cli.confirm",  # how the others ask
+    "questions.confirm",  # how the others ask
     "piped_input._read_stdin_once",
     "relay_process.main",  # reads its settings from the board
     "demo_runner.begin_act",  # a pause between two acts, which happen in a vhost of the demo
 }
 ASKING_CALL = re.compile(
-    r"(cli\.)?confirm|(\w+\.)?(ask_to_use|print_question|input|getpass|stdin\.read\w*)"
+    r"(questions\.)?confirm|(\w+\.)?(ask_to_use|print_question|input|getpass|stdin\.read\w*)"
 )
 
 # What a person does at the terminal when the question appears

@@ -3,7 +3,7 @@
 from argparse import Namespace
 from collections.abc import Callable, Iterable, Iterator
 
-from terminal import cli
+from terminal import questions
 from admin.dead_letters import safe_reading
 from admin.dead_letters.filters import chosen
 from admin.queues.agreement import Agreement
@@ -17,7 +17,7 @@ def question(options: Namespace) -> Agreement:
     The connection is closed before the question, because it would not outlive a long silence."""
     with safe_reading.opened(options.settings) as dead_letters:
         asked = Agreement(found.digest for found in chosen(dead_letters, options))
-    if asked and not cli.confirm(
+    if asked and not questions.confirm(
         f"Mensajes fallidos que se borrarían para siempre: {asked.total()}. ¿Borrarlos?"
     ):
         raise KitError("No se borra nada. Para no preguntar: --yes.")

@@ -5,7 +5,7 @@ from argparse import Namespace
 from collections.abc import Callable
 from functools import partial
 
-from terminal import cli, console
+from terminal import console, questions
 from admin.queues import diagrams, foreign_bindings, status, transit
 from admin.queues.agreement import Agreement, delete_agreed_queues, describe_dead_letters, why_kept
 from admin.queues.inspection import named_keys
@@ -120,7 +120,7 @@ def _require_confirmation(states: list[Found]) -> None:
     if any(state.consumers for state in states):  # AMQP does not count them, and the API is late
         console.print_line("Se borra también todo lo que sus consumidores tengan sin ack.", "warn")
     messages = sum(state.messages for state in states)
-    if not cli.confirm(f"Colas: {len(states)}, mensajes: {messages}. ¿Borrarlo todo?"):
+    if not questions.confirm(f"Colas: {len(states)}, mensajes: {messages}. ¿Borrarlo todo?"):
         raise KitError("No se borra nada. Para no preguntar: --yes.")
 
 

@@ -7,7 +7,7 @@ from contextlib import nullcontext
 
 import pytest
 
-from terminal import cli, config
+from terminal import config, questions
 from tests.support.grading import judged, run_in_copy, write
 from tests.support.student_programs import changed, solution
 from tools.commands import grade
@@ -201,7 +201,7 @@ def grade_one(shared_node, tmp_path, monkeypatch, capsys):
     monkeypatch.setattr(brokers, "open_broker", lambda *_: nullcontext(shared_node))
     monkeypatch.setattr(grade, "RESULTS_FOLDER", tmp_path / ".state")
     monkeypatch.setattr("terminal.console._output._json_mode", True)
-    monkeypatch.setattr(cli, "at_terminal", lambda: False)
+    monkeypatch.setattr(questions, "at_terminal", lambda: False)
     monkeypatch.chdir(tmp_path)
 
     def grade_one(file=None, command=None, yes=False):

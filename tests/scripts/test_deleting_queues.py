@@ -2,7 +2,7 @@
 
 import pytest
 
-from terminal import cli
+from terminal import questions
 from admin.queues import status
 from common import exchange
 from tests.support.paths import ROOT
@@ -30,7 +30,7 @@ def answer(monkeypatch, *answers) -> list[str]:
         asked.append(question)
         return answers[len(asked) - 1]()
 
-    monkeypatch.setattr(cli, "confirm", confirm)
+    monkeypatch.setattr(questions, "confirm", confirm)
     return asked
 
 

@@ -8,7 +8,7 @@ import urllib.request
 import pika
 import pytest
 
-from terminal import cli
+from terminal import questions
 from common import exchange
 from common.plumbing import parameters
 from tests.support.kit import ADDED, added_queues
@@ -372,7 +372,7 @@ def test_what_is_published_while_reset_asks_is_not_deleted_without_force(kit, mo
     def publish_and_say_yes(_) -> bool:
         fill(kit, "email_queue", 1)
         return True
-    monkeypatch.setattr(cli, "confirm", publish_and_say_yes)
+    monkeypatch.setattr(questions, "confirm", publish_and_say_yes)
     refused = kit.call(SETUP, "--reset")
     assert refused.returncode == 1 and "email_queue · listos: 1" in refused.stdout
     kit.wait_for_depth("email_queue", 1)
@@ -391,7 +391,7 @@ def test_a_question_may_stand_for_longer_than_the_heartbeat(kit, monkeypatch, co
         time.sleep(3)  # the broker closes a connection that is silent for two heartbeats
         monkeypatch.setattr(parameters, "HEARTBEAT_S", 10)  # for what comes after the question
         return True
-    monkeypatch.setattr(cli, "confirm", think_and_say_yes)
+    monkeypatch.setattr(questions, "confirm", think_and_say_yes)
     kit.call_ok(*command)
     kit.wait_for_depth("dead_letter_queue", 0)
 

@@ -10,7 +10,7 @@ from argparse import Namespace
 
 import pytest
 
-from terminal import cli, console, tally
+from terminal import cli, console, questions, tally
 from terminal.config import KitError
 from tests.support.paths import ROOT
 from tools.system import piped_input
@@ -75,7 +75,7 @@ def test_idle_gets_no_escape_codes_and_can_answer_a_question(monkeypatch):
     tally.Tally(Namespace(count=100, level=1)).add("x", "sent")
     assert (sys.stdout.getvalue(), sys.stderr.getvalue()) == ("hecho\n", "")
     assert not console.takes_escape_codes(sys.stdout)
-    assert cli.confirm("¿Borrarlo todo?")
+    assert questions.confirm("¿Borrarlo todo?")
 
 
 SENTENCE = "El broker no está en \x1b[1mlocalhost:5672\x1b[0m: arráncalo y vuelve a probar."
@@ -131,7 +131,7 @@ def test_a_question_is_asked_on_the_terminal_if_the_output_goes_to_a_file(monkey
     for name, stream in ("stdin", Terminal("s\n")), ("stdout", io.StringIO()), (
             "stderr", Terminal()):
         monkeypatch.setattr(sys, name, stream)
-    assert cli.confirm("¿Borrarlo todo?")
+    assert questions.confirm("¿Borrarlo todo?")
     assert (sys.stdout.getvalue(), sys.stderr.getvalue()) == ("", "¿Borrarlo todo? [s/N] ")
 
 
@@ -141,7 +141,7 @@ def test_a_terminal_that_is_closed_during_a_question_says_no(monkeypatch):
             raise OSError(errno.EIO, "Input/output error")
 
     monkeypatch.setattr(sys, "stdin", Closed())
-    assert not cli.confirm("¿Borrarlo todo?")
+    assert not questions.confirm("¿Borrarlo todo?")
 
 
 def test_with_json_data_goes_to_stdout_and_text_to_stderr(capsys, monkeypatch):

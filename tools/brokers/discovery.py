@@ -22,7 +22,7 @@ from contextlib import ExitStack, contextmanager
 from enum import Enum, auto
 from pathlib import Path
 
-from terminal import cli, config, console
+from terminal import config, console, questions
 from terminal.broker.greeting import read_greeting
 from terminal.config import KitError, ScriptSettings
 from terminal.sentences.problems import sentence
@@ -165,10 +165,10 @@ def ask_to_use(broker: Broker, consequence: str, yes: bool) -> bool | None:
     )
     if yes:
         return True
-    if cli.at_terminal():
-        agreed = cli.confirm(f"{consequence} ¿Usarlo?")
+    if questions.at_terminal():
+        agreed = questions.confirm(f"{consequence} ¿Usarlo?")
     elif (line := piped_line()) is not None:
-        agreed = line.lower() in cli.YES
+        agreed = line.lower() in questions.YES
     else:
         return None
     if not agreed:
@@ -274,7 +274,7 @@ def require_server(yes: bool) -> None:
         return
     if not (has_apt() or has_brew()) or os.name == "nt":
         raise NoBroker(CHOICES)
-    if not yes and not cli.confirm("No hay RabbitMQ en este equipo. ¿Instalarlo?"):
+    if not yes and not questions.confirm("No hay RabbitMQ en este equipo. ¿Instalarlo?"):
         raise NoBroker(CHOICES)
     install_rabbitmq()
     if not find_server():

@@ -5,7 +5,7 @@ from collections import Counter
 from dataclasses import asdict
 from pathlib import Path
 
-from terminal import cli, config, console
+from terminal import cli, config, console, questions
 from terminal.broker.greeting import read_greeting, require_quorum_queues
 from terminal.config import KitError, ScriptSettings
 from terminal.exit_codes import EXIT_CHECK_FAILED, EXIT_OK
@@ -236,7 +236,7 @@ def run_down(yes: bool, url: str | None = None, management_url: str | None = Non
     inventory, messages = _fetch_deletion_preview(target, administrator, classroom)
     _print_deletion_preview(classroom, inventory, messages)
     while not yes:
-        if not cli.confirm("¿Borrarlo todo?"):
+        if not questions.confirm("¿Borrarlo todo?"):
             raise KitError("No se borra nada. Para no preguntar: --yes.")
         # A yes covers only what was named, and the class may have gone on meanwhile.
         named = inventory

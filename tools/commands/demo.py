@@ -6,7 +6,7 @@ import tempfile
 from argparse import Namespace
 from pathlib import Path
 
-from terminal import cli, config, console
+from terminal import config, console, questions
 from admin.queues import status
 from common.connection import connect
 from terminal.broker.greeting import read_greeting
@@ -29,7 +29,7 @@ def run(arguments: Namespace) -> int:
 
 def main(yes: bool, full: bool) -> int:
     """Play the acts; at a terminal Enter leads from one to the next, with `yes` nothing does."""
-    pauses = not yes and cli.at_terminal() and sys.stdout.isatty()
+    pauses = not yes and questions.at_terminal() and sys.stdout.isatty()
     config.load().require("event_format", "management_url")  # The scripts of its acts read these.
     discovery.stop_it_on_signals()
     with (

@@ -10,7 +10,7 @@ from contextlib import ExitStack
 from itertools import count, groupby
 from pathlib import Path
 
-from terminal import cli, console
+from terminal import cli, console, questions
 from terminal.broker.greeting import require_quorum_queues
 from terminal.config import ROOT
 from terminal.exit_codes import EXIT_CHECK_FAILED, EXIT_OK, EXIT_PARTLY
@@ -170,7 +170,7 @@ def _explain_why_not_run(file: Path | None, command: list[str] | str, yes: bool)
         f"Tienes un broker en marcha en {broker}, y el juez no puede impedir que este programa lo"
         " use. Si lleva escrita esa dirección, puede vaciar tus colas. ¿Ejecutarlo?"
     )
-    if cli.confirm(question):
+    if questions.confirm(question):
         return ""
     return f"{guard.explain_unguarded(broker)}; si solo usa RABBITMQ_URL, basta con añadir --yes"
 

@@ -12,7 +12,7 @@ from collections import Counter
 from collections.abc import Sequence
 from pathlib import PurePosixPath
 
-from terminal import cli, console
+from terminal import console, questions
 from terminal.broker.greeting import require_quorum_queues
 from terminal.config import ROOT, KitError
 from terminal.exit_codes import EXIT_CHECK_FAILED, EXIT_INTERRUPTED, EXIT_NO_BROKER, EXIT_OK
@@ -162,7 +162,7 @@ def install_tools(arguments: Namespace) -> None:
         console.print_line(f"Estas pruebas instalan con apt-get: {', '.join(programs)}.")
     if packages:
         console.print_line(f"Estas pruebas instalan en .venv, con pip: {', '.join(packages)}.")
-    if (programs or packages) and (arguments.yes or cli.confirm("¿Instalarlo?")):
+    if (programs or packages) and (arguments.yes or questions.confirm("¿Instalarlo?")):
         dev_tools.install(programs, packages)
     elif programs or packages:
         console.print_line("No se instala nada; con --yes se instala sin preguntar.")

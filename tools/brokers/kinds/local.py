@@ -2,7 +2,7 @@
 
 import time
 
-from terminal import cli, console
+from terminal import console, questions
 from terminal.config import KitError
 from terminal.management import PORT_OFFSET
 from terminal.urls import AMQP_PORTS, BrokerUrl
@@ -136,7 +136,7 @@ def _move_data_to_backup(yes: bool, needed: str) -> None:
     Quorum queues store their own path, so the data is readable only under its original name."""
     folder = nodes.LOCAL_NODE
     backup = folder.with_name(time.strftime("broker-%Y%m%d-%H%M%S"))
-    if not yes and not cli.confirm(
+    if not yes and not questions.confirm(
         f"¿Apartarlos en {backup.name}, sin borrar nada, y empezar con un broker vacío?"
     ):
         raise NoBroker(
