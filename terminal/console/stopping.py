@@ -20,6 +20,7 @@ from terminal.exit_codes import EXIT_INTERRUPTED, EXIT_OK
 EXIT_TERMINATED = 143  # what a shell reports for a process that SIGTERM has ended
 SLOW_STOP_S = 1  # If stopping takes longer, SLOW_STOP is printed.
 SLOW_STOP = "Terminando lo que está en curso. Otro Ctrl-C lo corta; nada se pierde."
+INTERRUPTED = "Interrumpido con Ctrl-C."
 
 
 def is_interactive() -> bool:

@@ -9,7 +9,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from terminal import cli
+from terminal.failed_imports import NO_SQLITE
 from tests.support.docker import WITHOUT_COMPOSE, fake_docker
 from tests.support.kit import Kit
 from tests.support.paths import ROOT, copy_packages
@@ -200,7 +200,7 @@ def test_a_python_without_sqlite_or_with_an_old_one_is_reported(kit, tmp_path, m
     )
     assert "✘ A este Python le falta sqlite3" in run_doctor(kit, 1, PYTHONPATH=str(tmp_path))
     result = kit.run("loyalty_consumer_simple.py", PYTHONPATH=str(tmp_path))
-    assert (result.returncode, result.stderr) == (78, f"{cli.NO_SQLITE}\n")
+    assert (result.returncode, result.stderr) == (78, f"{NO_SQLITE}\n")
     monkeypatch.setattr(sqlite3, "sqlite_version_info", (3, 22, 0))
     [(status, text)] = doctor.sqlite()
     assert status == "failed" and "el kit necesita 3.24 o más nuevo" in text

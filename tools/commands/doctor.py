@@ -17,11 +17,12 @@ from contextlib import closing
 from pathlib import Path
 from urllib.parse import urlsplit
 
-from terminal import cli, config, console
+from terminal import config, console
 from admin.queues.findings import COLOURS, FAILED, MARKS, NOT_CHECKED, OK, WARNING
 from ecomarket import CONSUMERS
 from terminal.broker.greeting import Greeting, read_greeting, speaks_tls
 from terminal.exit_codes import EXIT_CHECK_FAILED, EXIT_OK
+from terminal.failed_imports import NO_PACKAGES, NO_SQLITE, old_pika
 from terminal.sentences import moved_venv
 from terminal.urls import LOCAL_HOSTS, BrokerUrl
 from tools import environment
@@ -85,7 +86,7 @@ def sqlite() -> Iterator[Finding]:
     try:
         import sqlite3
     except ImportError:
-        yield FAILED, cli.NO_SQLITE
+        yield FAILED, NO_SQLITE
         return
     if sqlite3.sqlite_version_info < OLDEST_SQLITE:
         yield (
@@ -103,12 +104,12 @@ def packages() -> Iterator[Finding]:
         yield FAILED, moved
     elif all(map(importlib.util.find_spec, ("pika", "dotenv"))):
         importlib.import_module("pika")
-        if problem := cli.old_pika():
+        if problem := old_pika():
             yield FAILED, problem
         else:
             yield OK, f"los paquetes del kit están en {sys.prefix}"
     elif importlib.util.find_spec("ensurepip"):
-        yield FAILED, cli.NO_PACKAGES
+        yield FAILED, NO_PACKAGES
     else:
         package = environment.venv_package()
         yield FAILED, f"a este Python le falta el módulo venv: sudo apt-get install {package}"
@@ -295,7 +296,7 @@ def what_is_there(host: str, port: int) -> str:
 
 def login(loaded: config.ScriptSettings, url: str, endpoint: str) -> Finding:
     """Connect with the user and password of the URL, if pika is installed."""
-    if importlib.util.find_spec("pika") is None or cli.old_pika():
+    if importlib.util.find_spec("pika") is None or old_pika():
         unchecked = "sin pika no se comprueban la contraseña, las alarmas ni las colas"
         return NOT_CHECKED, f"un broker responde en {endpoint}; {unchecked}"
     from common import connection
