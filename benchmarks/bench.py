@@ -61,6 +61,7 @@ from ecomarket.state.ledger import Ledger
 from events_publisher_levels import level_3_confirmed
 from terminal.config import ROOT
 from terminal.exit_codes import EXIT_OK
+from terminal.usage import wrong_usage
 from tools.brokers import discovery
 from tools.brokers.control.probes import answers_amqp
 from tools.brokers.private.node import Node
@@ -289,7 +290,7 @@ def main(parts: list[str], rounds: int, quick: bool, out: Path, yes: bool) -> in
     """Measure and print the parts; write performance.md, .json and .svg to `out`."""
     unknown = set(parts) - set(PARTS)
     if unknown:
-        cli.wrong_usage(f"no se mide {', '.join(sorted(unknown))}; se mide {', '.join(PARTS)}")
+        wrong_usage(f"no se mide {', '.join(sorted(unknown))}; se mide {', '.join(PARTS)}")
     parts = parts or list(PARTS)
     if "outbox" in parts and "backlog" not in parts:  # its second half, which needs no peers
         parts = [*parts, "backlog"]

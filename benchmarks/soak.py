@@ -36,6 +36,7 @@ from ecomarket.outbox import Outbox
 from ecomarket.simulation import CRASH_CODE
 from terminal.config import KitError
 from terminal.exit_codes import EXIT_CHECK_FAILED, EXIT_OK
+from terminal.usage import wrong_usage
 from tests.faults import account
 from tests.faults.scene import SCRIPTS, USER, Scene, confirmed
 from tests.support.fault_proxy import Proxy
@@ -493,7 +494,7 @@ def main(argv: list[str] | None = None) -> int:
 
 class Parser(argparse.ArgumentParser):
     def error(self, message: str) -> NoReturn:
-        cli.wrong_usage(message)
+        wrong_usage(message)
 
 
 def parser() -> argparse.ArgumentParser:

@@ -11,8 +11,9 @@ from terminal import console
 from common import ACK, NACK, RETURN, TIMEOUT
 from common.errors import BrokerRefuses, BrokerUnavailable, MessageRefused
 from terminal.broker.class_vhost import in_class
-from terminal.cli import SETTINGS, paced
+from terminal.cli import paced
 from terminal.config import CLASS_VHOST, EXCHANGE, EXCHANGE_TYPE, TOPOLOGY_FILE
+from terminal.config.flags import SETTINGS
 from terminal.console import format_number
 from terminal.exit_codes import EXIT_BAD_DATA, EXIT_NO_BROKER, EXIT_OK, EXIT_PARTLY
 from terminal.sentences.causes import ADVICE

@@ -21,6 +21,7 @@ from terminal.broker.asking import ask, reply_code
 from terminal.broker.class_vhost import refuse_in_class
 from terminal.config import ConfigError, KitError
 from terminal.config.url_parts import NAME_BYTES
+from terminal.usage import wrong_usage
 
 NAMES_SHOWN = 10
 
@@ -95,7 +96,7 @@ def _require_known_consumer(connection: Connection, settings: Settings, name: st
                 return
             others.add(console.clean(dead_letter.consumer))
     names = [*CONSUMERS, *sorted(others - CONSUMERS.keys())[:NAMES_SHOWN]]
-    cli.wrong_usage(
+    wrong_usage(
         f"--consumer: no hay ninguna cola ni ningún mensaje fallido de {name}; elige"
         f" entre {', '.join(names)}, o escribe el nombre de su cola"
     )

@@ -5,6 +5,7 @@ _settings.py    ScriptSettings, its result
 _values.py      the defaults, and the values that each setting takes
 _dotenv.py      reads `.env`
 _topology.py    reads ecomarket/__init__.py
+flags.py        the flag of each setting
 url_parts.py    a broker that is given as host, user and password
 class_login.py  the teacher's account in a class
 sources.py      where each value came from

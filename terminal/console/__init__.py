@@ -9,6 +9,7 @@ stopping.py   how Ctrl-C and SIGTERM end a script
 
 from terminal.console._outcomes import OUTCOMES, print_deliveries, print_report, print_totals
 from terminal.console._output import (
+    CUT_SHORT,
     OutputError,
     PipeClosed,
     drop_output,
@@ -40,6 +41,7 @@ from terminal.console._text import (
 )
 
 __all__ = [
+    "CUT_SHORT",
     "OUTCOMES",
     "SHORT_ID",
     "OutputError",

@@ -19,6 +19,7 @@ from terminal.config import KitError
 from terminal.console._backlog import BackgroundWriter
 from terminal.console._text import clean, clock, reason
 
+CUT_SHORT = "El comando no ha terminado, porque su salida se cerró: repítelo sin la tubería (|)."
 # These are bold and neither light nor dark, so they are readable on white and on black.
 _COLOURS = {"ok": "1;38;5;28", "warn": "1;38;5;130", "error": "1;38;5;196", "bold": "1"}
 _lock = threading.Lock()

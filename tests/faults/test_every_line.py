@@ -70,7 +70,7 @@ SAME_TO_THE_BROKER = (
     "service replays",
     "users",
 )
-BEFORE_THE_CONNECTION = "terminal/cli.py", "terminal/config/"
+BEFORE_THE_CONNECTION = "terminal/cli.py", "terminal/usage.py", "terminal/config/"
 
 # ---------------------------------------------------------------- the scenarios
 # run(script, …) runs the script under tests/faults/lines.py, and `kit` in the ordinary way.

@@ -5,10 +5,11 @@ import sys
 from dataclasses import dataclass
 from urllib.parse import urlsplit
 
-from terminal import cli, config, console
+from terminal import config, console
 from terminal.config import KitError, ScriptSettings
 from terminal.exit_codes import EXIT_CHECK_FAILED
 from terminal.urls import LOCAL_HOSTS, BrokerUrl, endpoints, url_host
+from terminal.usage import wrong_usage
 from tools.brokers import lifecycle
 from tools.brokers.control.accounts import GUEST_HASH_PARAMETER
 from tools.brokers.control.health import is_broker_answering
@@ -164,7 +165,7 @@ def _require_external_broker(settings: ScriptSettings, host: str | None) -> Clas
     url = BrokerUrl(broker.url)
     host = host or (choose_host_for_students(None) if url.is_local else url.host)
     if not re.fullmatch(r"[\w.-]+|[\da-fA-F:]+", host):
-        cli.wrong_usage(f"--host {host} no vale: escribe el nombre o la dirección del broker")
+        wrong_usage(f"--host {host} no vale: escribe el nombre o la dirección del broker")
     return ClassroomBroker(broker, host)
 
 

@@ -13,8 +13,8 @@ from contextlib import suppress
 from ipaddress import AddressValueError, IPv4Address
 from pathlib import Path
 
-from terminal import cli
 from terminal.config import KitError
+from terminal.usage import wrong_usage
 from tools.brokers.private.node import local_node
 from tools.system.shell import output_of
 
@@ -40,7 +40,7 @@ def choose_host_for_students(requested: str | None, previous: str = "") -> str:
     addresses = list_local_ip_addresses()
     if requested and not _is_local_address(addresses, requested):
         known = f"las suyas son {', '.join(addresses)}" if addresses else "no está en ninguna red"
-        cli.wrong_usage(f"--host {requested} no es una dirección de este equipo: {known}")
+        wrong_usage(f"--host {requested} no es una dirección de este equipo: {known}")
     if requested or _is_local_address(addresses, previous):
         return requested or previous
     if not addresses:

@@ -12,6 +12,8 @@ from typing import Any, NamedTuple, NoReturn
 
 from terminal import cli
 from terminal.config import ROOT
+from terminal.config.flags import SETTINGS
+from terminal.usage import parse_with_hints, wrong_usage
 from tools import VERSION
 from tools.classroom.roster import MAX_STUDENTS
 
@@ -31,10 +33,10 @@ class KitArgumentParser(argparse.ArgumentParser):
 
     def parse_known_args(self, args: Any = None, namespace: Any = None) -> tuple[Any, list[str]]:
         """argparse calls this on the parser of each command, which knows that command's flags."""
-        return cli.parse_with_hints(self, super().parse_known_args, args, namespace), []
+        return parse_with_hints(self, super().parse_known_args, args, namespace), []
 
     def error(self, message: str) -> NoReturn:
-        cli.wrong_usage(message)
+        wrong_usage(message)
 
 
 class Command(NamedTuple):
@@ -223,7 +225,7 @@ def add_classroom_flags(parser: KitArgumentParser) -> None:
 
 def add_smoke_flags(parser: KitArgumentParser) -> None:
     add_yes_flag(parser)
-    for flag, setting, shown, words in cli.SETTINGS:
+    for flag, setting, shown, words in SETTINGS:
         if setting.startswith("RABBITMQ_") or setting == "QUEUE_TYPE":
             parser.add_argument(flag, dest=setting, metavar=shown, help=setting + words)
     parser.add_argument(

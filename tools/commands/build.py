@@ -10,9 +10,10 @@ from pathlib import Path
 
 from pika.exceptions import AMQPError
 
-from terminal import cli, config, console
+from terminal import config, console
 from terminal.exit_codes import EXIT_CHECK_FAILED, EXIT_OK, EXIT_PARTLY
 from terminal.sentences.causes import describe
+from terminal.usage import wrong_usage
 from tools.brokers.kinds.base import NoBroker
 from tools.judge import brokers
 from tools.judge.display import JUDGED_AS_COURSE_NOTICE, print_evidence
@@ -119,7 +120,7 @@ def main(
     course: bool | None = None,
 ) -> int:
     if watch and not file:
-        cli.wrong_usage("di qué archivo vigila --watch, como mi_consumidor.py")
+        wrong_usage("di qué archivo vigila --watch, como mi_consumidor.py")
     if file:
         _write_skeleton_if_empty(file)
     command = _resolve_program_command(file, program)
@@ -142,7 +143,7 @@ def main(
 
 def _write_skeleton_if_empty(file: Path) -> None:
     if file.is_dir():
-        cli.wrong_usage(f"{file} es una carpeta: di un archivo, o usa grade para todos los suyos")
+        wrong_usage(f"{file} es una carpeta: di un archivo, o usa grade para todos los suyos")
     if not file.exists() or not file.stat().st_size:
         write_skeleton(file)
         console.print_line(
@@ -158,8 +159,8 @@ def _resolve_program_command(file: Path | None, program: str | None) -> list[str
         if file:
             return run_command.build_run_command(file)
     except ValueError as error:
-        cli.wrong_usage(str(error))
-    cli.wrong_usage("di qué archivo, como mi_consumidor.py")
+        wrong_usage(str(error))
+    wrong_usage("di qué archivo, como mi_consumidor.py")
 
 
 @contextmanager

@@ -5,11 +5,12 @@ from collections import Counter
 from dataclasses import asdict
 from pathlib import Path
 
-from terminal import cli, config, console, questions
+from terminal import config, console, questions
 from terminal.broker.greeting import read_greeting, require_quorum_queues
 from terminal.config import KitError, ScriptSettings
 from terminal.exit_codes import EXIT_CHECK_FAILED, EXIT_OK
 from terminal.urls import BrokerUrl
+from terminal.usage import wrong_usage
 from tools.brokers import discovery, lifecycle
 from tools.brokers.control.management import AdminClient
 from tools.brokers.control.probes import known_faults
@@ -106,7 +107,7 @@ def _people_to_enrol(
     names: Path | None, students: int | None, existing: Classroom | None
 ) -> list[Person]:
     if names and students:
-        cli.wrong_usage(
+        wrong_usage(
             "--names trae los estudiantes de una lista y --students los numera: da solo"
             " uno de los dos"
         )
@@ -115,7 +116,7 @@ def _people_to_enrol(
     if students:
         return roster.generate_numbered_students(students)
     if not existing:
-        cli.wrong_usage("falta quién está en la clase: --names alumnos.csv, o --students 30")
+        wrong_usage("falta quién está en la clase: --names alumnos.csv, o --students 30")
     return [Person(student.name, student.user) for student in existing.students]
 
 

@@ -10,10 +10,11 @@ from contextlib import ExitStack
 from itertools import count, groupby
 from pathlib import Path
 
-from terminal import cli, console, questions
+from terminal import console, questions
 from terminal.broker.greeting import require_quorum_queues
 from terminal.config import ROOT
 from terminal.exit_codes import EXIT_CHECK_FAILED, EXIT_OK, EXIT_PARTLY
+from terminal.usage import wrong_usage
 from tools.commands import grade_checklist
 from tools.judge import brokers
 from tools.judge.challenges.grading import grade
@@ -67,9 +68,9 @@ def main(
     course: bool | None = None,
 ) -> int:
     if course and challenges:
-        cli.wrong_usage("un consumidor del curso va por etapas: quita --course o --challenge")
+        wrong_usage("un consumidor del curso va por etapas: quita --course o --challenge")
     if course and command:
-        cli.wrong_usage("--course va con un archivo: con un comando, usa build --course --program")
+        wrong_usage("--course va con un archivo: con un comando, usa build --course --program")
     guard.list_teachers_urls()  # A wrong setting ends the command here, and not in each row.
     seed = random.randrange(10_000) if seed is None else seed
     if file and file.is_dir():
@@ -79,7 +80,7 @@ def main(
             )
         return _grade_folder(file, challenges, seed, yes, csv_file, course)
     if csv_file:
-        cli.wrong_usage("--csv va con una carpeta de programas")
+        wrong_usage("--csv va con una carpeta de programas")
     return _grade_program(
         file, _resolve_program_command(file, command), challenges, seed, yes, course
     )
@@ -87,15 +88,15 @@ def main(
 
 def _resolve_program_command(file: Path | None, command: str | None) -> list[str] | str:
     if (file is None) == (command is None):
-        cli.wrong_usage('di qué programa: un archivo o --command "node consumer.js"')
+        wrong_usage('di qué programa: un archivo o --command "node consumer.js"')
     if file and not file.is_file():
-        cli.wrong_usage(f"no existe el archivo {file}")
+        wrong_usage(f"no existe el archivo {file}")
     try:
         if file:
             return batch.build_command(file)
         return run_command.split_command(command or "", "--command")
     except ValueError as error:
-        cli.wrong_usage(str(error))
+        wrong_usage(str(error))
 
 
 def _grade_program(
@@ -209,7 +210,7 @@ def _grade_folder(
     folder = Path(os.path.abspath(folder))
     found = jobs.find_jobs(folder, challenges, course)
     if not found:
-        cli.wrong_usage(f"en la carpeta {folder} no hay ningún programa")
+        wrong_usage(f"en la carpeta {folder} no hay ningún programa")
     table = ResultsCsvWriter(csv_file, RESULTS_FOLDER)
     counts: Counter[str] = Counter()
 

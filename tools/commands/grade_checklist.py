@@ -5,8 +5,9 @@ import textwrap
 from argparse import Namespace
 from pathlib import Path
 
-from terminal import cli, console
+from terminal import console
 from terminal.exit_codes import EXIT_OK
+from terminal.usage import wrong_usage
 from tools.judge import brokers
 from tools.judge.checklist import projects
 from tools.judge.checklist.grading import COLUMNS, ITEMS, Row, check_project, is_unedited_row
@@ -19,13 +20,13 @@ from tools.judge.hand_in import guard
 def run(arguments: Namespace, state: Path) -> int:
     """`state` is the folder in which the kit records the tables that it has written."""
     if arguments.program or arguments.challenge or arguments.course is not None:
-        cli.wrong_usage("--checklist no va con --command, --challenge, --course ni --no-course")
+        wrong_usage("--checklist no va con --command, --challenge, --course ni --no-course")
     if not (arguments.file and arguments.file.is_dir()):
-        cli.wrong_usage("--checklist va con una carpeta: la de un proyecto, o la de toda la clase")
+        wrong_usage("--checklist va con una carpeta: la de un proyecto, o la de toda la clase")
     guard.list_teachers_urls()  # A wrong setting ends the command here, and not in each row.
     top = Path(os.path.abspath(arguments.file))
     if not (folders := projects.find_projects(top)):
-        cli.wrong_usage(f"en la carpeta {top} no hay ningún proyecto")
+        wrong_usage(f"en la carpeta {top} no hay ningún proyecto")
     table = ResultsCsvWriter(arguments.csv, state, COLUMNS, is_unedited_row)
     rows: list[Row] = []
     # The demos need the same broker as challenge 1, which does not kill it.

@@ -9,8 +9,9 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
-from terminal import cli, console
+from terminal import console
 from terminal.config import ConfigError
+from terminal.usage import wrong_usage
 from tools.judge.challenges.rules import RULES
 from tools.judge.results import ALL_CHECKED_PASSED, VERDICTS, ChallengeResult
 from tools.system import own_files
@@ -43,7 +44,7 @@ class ResultsCsvWriter:
         `state` is the folder in which the kit records what it has written. A table of other
         `columns` says with `is_unedited_row` how its rows are told from a teacher's."""
         if path and path.suffix.lower() != ".csv":
-            cli.wrong_usage(f"el archivo de --csv tiene que acabar en .csv, y es {path.name}")
+            wrong_usage(f"el archivo de --csv tiene que acabar en .csv, y es {path.name}")
         self._path = path
         self._partial = path and path.with_suffix(f".parcial{path.suffix}")
         self._state = state
@@ -57,7 +58,7 @@ class ResultsCsvWriter:
         if path.is_file() and not own_files.is_safe_to_overwrite(
             path, self._state, self._has_table_format
         ):
-            cli.wrong_usage(
+            wrong_usage(
                 f"{path} ya existe y no es una tabla tal como la dejó grade, así que se queda"
                 " como está: da otro nombre a --csv"
             )

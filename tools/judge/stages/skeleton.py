@@ -2,8 +2,9 @@
 
 from pathlib import Path
 
-from terminal import cli, console
+from terminal import console
 from terminal.config import ROOT, ConfigError
+from terminal.usage import wrong_usage
 
 SKELETONS = ROOT / "tools" / "templates" / "skeletons"
 
@@ -12,7 +13,7 @@ def write_skeleton(file: Path) -> None:
     """Write the skeleton for the file's language. Raises ConfigError if it cannot be written."""
     skeleton = SKELETONS / f"consumer{file.suffix.lower()}.txt"
     if not skeleton.exists():
-        cli.wrong_usage(
+        wrong_usage(
             f"solo hay esqueleto para .py y .js: escribe tú {file.name}, como dice"
             " docs/estudiantes/construir.md"
         )
