@@ -23,8 +23,8 @@ from common.plumbing.locations import format_frame_location
 from ecomarket import simulation
 from ecomarket.consuming import copied_scripts, pace
 from ecomarket.database import problem
-from ecomarket.events import USER_CREATED, InvalidUser, completed, decode, id_of, prepare_copy
-from ecomarket.formats.fields import plain_type, shown
+from ecomarket.events import InvalidUser, completed, decode, id_of, prepare_copy
+from ecomarket.formats.fields import USER_CREATED, plain_type, shown
 from ecomarket.state import maildir
 from ecomarket.state.ledger import Ledger
 from ecomarket.state.tables import warn_of_column_mismatch

@@ -13,7 +13,8 @@ from common.history import cut, journey_of, kept_headers, routing_key_of
 from common.plumbing.channels import Connection
 from common.settings import Settings
 from ecomarket import CONSUMERS
-from ecomarket.events import Event, MalformedEvent, decode, id_of, prepare_copy
+from ecomarket.events import Event, decode, id_of, prepare_copy
+from ecomarket.formats.fields import MalformedEvent
 from terminal.config.url_parts import NAME_BYTES
 from terminal.ownership import Declaration, Probe
 

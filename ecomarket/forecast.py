@@ -8,7 +8,8 @@ from typing import Any
 
 from terminal import console
 from ecomarket import CONSUMERS, routing_key
-from ecomarket.events import USER_CREATED, Event
+from ecomarket.events import Event
+from ecomarket.formats.fields import USER_CREATED
 from ecomarket.scripts import CONSUMER_SCRIPTS
 from ecomarket.topics import topic_matches
 

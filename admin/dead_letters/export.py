@@ -30,9 +30,9 @@ from admin.dead_letters._json_objects import NO_EXPORT, BadLine, read_objects
 from admin.dead_letters.lines import Key, Line, Lines
 from ecomarket import CONSUMERS
 from ecomarket.dead_letters import DeadLetter
-from ecomarket.events import Event, MalformedEvent, decode
+from ecomarket.events import Event, decode
 from ecomarket.formats import cloudevents, flat
-from ecomarket.formats.fields import USER_CREATED, as_uuid, shown
+from ecomarket.formats.fields import USER_CREATED, MalformedEvent, as_uuid, shown
 from ecomarket.formats.times import as_text
 from terminal.config import ConfigError, KitError
 from terminal.text_files import is_readable

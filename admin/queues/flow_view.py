@@ -13,6 +13,7 @@ from admin.queues.status import Found
 from common.exchange import DEAD_LETTER_QUEUE
 from common.plumbing.channels import Connection
 from ecomarket.events import now
+from ecomarket.formats.times import now
 from terminal.config import EXCHANGE, EXCHANGE_TYPE, ScriptSettings
 
 REDRAW_S = 1

@@ -9,7 +9,8 @@ from functools import partial
 from urllib.parse import unquote, urlsplit
 
 from common.plumbing.waiting import breakable
-from ecomarket.events import EMAIL, Event
+from ecomarket.events import Event
+from ecomarket.formats.fields import EMAIL
 from ecomarket.mail._errors import ClientRefused, MailNotSent, MailRefused, WrongPort
 from ecomarket.mail._format import Compose, as_text, message_for
 from ecomarket.mail._session import SmtpSession

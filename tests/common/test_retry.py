@@ -7,7 +7,7 @@ import pytest
 
 from common import history, retry
 from common.errors import PermanentError
-from ecomarket.events import MalformedEvent
+from ecomarket.formats.fields import MalformedEvent
 from tests.support.kit import failed_headers
 
 DELAYS = (5.0, 30.0, 120.0)

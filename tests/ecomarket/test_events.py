@@ -10,6 +10,8 @@ import pika
 import pytest
 
 from ecomarket import events
+from ecomarket.formats.cloudevents import MAX_BYTES
+from ecomarket.formats.fields import MalformedEvent
 
 pytestmark = pytest.mark.windows(reason="Windows has another clock and other limits for dates")
 EVENT = events.user_created("Zoë Ñandú 🎉", "zoe@eco.com")
@@ -95,7 +97,7 @@ MALFORMED = {
     "deep": b"[" * 100_000,
     "deep object": b'{"a":' * 50_000 + b"1" + b"}" * 50_000,
     "huge number": b'{"id": ' + b"9" * 5000 + b"}",
-    "huge": changed(data={"nota": "x" * events.MAX_BYTES}),
+    "huge": changed(data={"nota": "x" * MAX_BYTES}),
     "list": b"[]",
     "null": b"null",
     "text": b'"UsuarioCreado"',
@@ -177,7 +179,7 @@ MALFORMED = {
 
 @pytest.mark.parametrize("body", MALFORMED.values(), ids=[ascii(name) for name in MALFORMED])
 def test_a_malformed_body_is_rejected_with_a_reason(body):
-    with pytest.raises(events.MalformedEvent) as raised:
+    with pytest.raises(MalformedEvent) as raised:
         events.decode(body)
     assert 5 < len(str(raised.value)) < 300
     str(raised.value).encode()  # printable, whatever the body contains

@@ -9,6 +9,7 @@ import pytest
 
 from ecomarket import events, mail
 from ecomarket.dead_letters import DeadLetter
+from ecomarket.formats.fields import MalformedEvent
 from tests.support.kit import failed_headers
 from tests.support.time_zones import JAPAN, MEXICO, in_zone
 
@@ -189,7 +190,7 @@ def test_a_type_under_another_label_is_a_dead_letter_that_names_it(label):
         (user | {"metadata": {label: "baja"}}, None),
         (user, {label: "baja"}),
     ):
-        with pytest.raises(events.MalformedEvent, match=f'"{label}" es "baja", y sin event_type'):
+        with pytest.raises(MalformedEvent, match=f'"{label}" es "baja", y sin event_type'):
             read(fields, headers=headers)
     assert read(FULL | {label: "premium"}, headers={label: "premium"}) == read(FULL)
 
@@ -213,12 +214,12 @@ def test_a_type_under_another_label_is_a_dead_letter_that_names_it(label):
     ],
 )
 def test_a_deletion_is_no_sign_up_under_any_label(more):
-    with pytest.raises(events.MalformedEvent, match="no se sabe si el evento es un alta"):
+    with pytest.raises(MalformedEvent, match="no se sabe si el evento es un alta"):
         read({"user_id": 7, "email": "ana@eco.com"} | more)
 
 
 def test_a_deletion_is_no_sign_up_under_any_header():
-    with pytest.raises(events.MalformedEvent, match='la cabecera "__TypeId__"'):
+    with pytest.raises(MalformedEvent, match='la cabecera "__TypeId__"'):
         read(ANA | {"user_id": 7}, headers={"__TypeId__": "com.eco.UserDeleted"})
 
 
@@ -232,7 +233,7 @@ def test_an_option_that_is_turned_off_leaves_it_a_sign_up(value):
 
 @pytest.mark.parametrize("key", ["user.deleted", "eco.usuario.actualizado.v1", "deleted"])
 def test_a_deletion_in_the_routing_key_is_no_sign_up_unless_event_type_says_so(key):
-    with pytest.raises(events.MalformedEvent, match=f'la clave de enrutamiento es "{key}"'):
+    with pytest.raises(MalformedEvent, match=f'la clave de enrutamiento es "{key}"'):
         events.decode(json.dumps(ANA | {"user_id": 7}).encode(), None, key)
     assert events.decode(json.dumps(FULL).encode(), None, key) == read(FULL)
 
@@ -369,7 +370,7 @@ def test_an_event_of_another_type_is_no_user_created_whatever_its_fields():
 
 @pytest.mark.parametrize("kind", ["UsuarioBorrado", "user.created"])
 def test_a_bare_user_under_another_message_type_is_a_dead_letter_and_is_not_skipped(kind):
-    with pytest.raises(events.MalformedEvent):
+    with pytest.raises(MalformedEvent):
         read(ANA | {"user_id": 7}, type=kind)
 
 
@@ -415,13 +416,13 @@ def test_a_bare_user_under_another_message_type_is_a_dead_letter_and_is_not_skip
     ],
 )
 def test_a_refusal_says_what_is_wrong(fields, words):
-    with pytest.raises(events.MalformedEvent) as refused:
+    with pytest.raises(MalformedEvent) as refused:
         read(fields)
     assert words in str(refused.value)
 
 
 def test_a_cloudevent_in_binary_mode_that_lacks_an_attribute_stays_malformed():
-    with pytest.raises(events.MalformedEvent, match="faltan specversion, source y type"):
+    with pytest.raises(MalformedEvent, match="faltan specversion, source y type"):
         read(ANA | {"user_id": UUID}, headers={"ce-id": "A-1"})
 
 

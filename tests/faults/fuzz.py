@@ -10,6 +10,8 @@ import pika
 
 from common.exchange import DEAD_LETTER_QUEUE
 from ecomarket import events
+from ecomarket.formats.cloudevents import MAX_BYTES
+from ecomarket.formats.fields import USER_CREATED, MalformedEvent
 from tests.support.hostile_messages import ESCAPES, Raw, nested
 
 ODD = ["", " ", "\x00", ESCAPES, "ñ" * 127, "m" * 255, "漢😀", "\u202e", b"\xff\xfe",
@@ -40,7 +42,7 @@ def body(rng: random.Random) -> bytes:
         result = rng.choice(BODIES)(rng)
         try:
             events.decode(result)
-        except events.MalformedEvent:
+        except MalformedEvent:
             return result
 
 
@@ -48,7 +50,7 @@ def valid(rng: random.Random) -> bytes:
     ids = [str(uuid.UUID(int=rng.getrandbits(128), version=4)) for _ in range(2)]
     nombre = rng.choice(["Ana", "José 🎉", "x" * LONGEST_NAME])
     return events.encode(
-        events.Event(ids[0], events.USER_CREATED, "2024-02-29T23:59:59.999Z", ids[1], nombre,
+        events.Event(ids[0], USER_CREATED, "2024-02-29T23:59:59.999Z", ids[1], nombre,
                      "ana@eco.com"))
 
 
@@ -109,7 +111,7 @@ def in_another_encoding(rng: random.Random) -> bytes:
 
 
 def too_large(rng: random.Random) -> bytes:
-    return valid(rng) + b" " * events.MAX_BYTES if rng.random() < 0.01 else b""
+    return valid(rng) + b" " * MAX_BYTES if rng.random() < 0.01 else b""
 
 
 def json_value(rng: random.Random, depth: int = 0):

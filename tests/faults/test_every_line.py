@@ -31,7 +31,8 @@ from common.exchange import DEAD_LETTER_QUEUE, declare, topology
 from common.publishing.message import Message, OutboxEntry
 from common.retry import failed_copy
 from ecomarket import CONSUMERS, EXCHANGE
-from ecomarket.events import decode, encode, now, properties, user_created
+from ecomarket.events import decode, encode, properties, user_created
+from ecomarket.formats.times import now
 from ecomarket.outbox import Outbox
 from terminal.exit_codes import EXIT_BAD_CONFIG, EXIT_NO_BROKER
 from tests.faults import account, service

@@ -9,7 +9,8 @@ import pytest
 from common.exchange import DEAD_LETTER_QUEUE
 from common.retry import failed_copy
 from ecomarket import CONSUMERS
-from ecomarket.events import encode, now, properties, user_created
+from ecomarket.events import encode, properties, user_created
+from ecomarket.formats.times import now
 from tests.faults import account
 from tests.faults.scene import ENDLESS, SCRIPTS, confirmed
 from tests.support.waiting import wait_until

@@ -21,6 +21,7 @@ import analytics_consumer
 from terminal import cli
 from common import exchange
 from ecomarket import events
+from ecomarket.formats.times import now
 from tests.support.fault_proxy import Proxy
 from tests.support.settings import replace_folder
 from tests.support.waiting import wait_until
@@ -336,7 +337,7 @@ def test_an_event_delivered_twice_has_one_effect(kit):
 
 def test_an_event_of_an_unknown_type_is_acked_and_skipped(kit):
     declare(kit)
-    order = events.Event(events.user_created("A", "a@eco.com").id, "PedidoCreado", events.now())
+    order = events.Event(events.user_created("A", "a@eco.com").id, "PedidoCreado", now())
     kit.publish_event(order)
     for name, script in SCRIPTS.items():
         [one] = records(kit.call_ok(script, "--json", "--limit", "1"))

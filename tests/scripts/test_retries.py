@@ -11,6 +11,7 @@ import pytest
 
 from common import exchange
 from ecomarket import events
+from ecomarket.formats.times import now
 from tests.support.waiting import wait_until
 from tools.brokers.control.sync_channel import Refused
 
@@ -185,7 +186,7 @@ def test_a_dead_letter_has_its_history_and_an_unchanged_body(kit):
             "CC": ["email_queue"], "x-attempt": "many",
             "x-death": [{"queue": "loyalty_queue", "reason": "expired", "count": 9}],
             "x-first-death-queue": "q"}))
-    started_at = seconds(events.now())
+    started_at = seconds(now())
     kit.start(LOYALTY)
     kit.wait_for_depth("dead_letter_queue", 1)
     [(properties, found)] = kit.messages("dead_letter_queue")

@@ -23,6 +23,7 @@ import pytest
 from terminal import cli, config
 from common import dead_letters, exchange, retry
 from ecomarket import CONSUMERS, events
+from ecomarket.formats.times import now
 from tests.support.paths import ROOT
 from tests.support.running import Running
 from tests.support.waiting import WAIT_S, wait_until
@@ -60,7 +61,7 @@ def failed_headers(
         delay_s,
         consumer=consumer,
         source_queue=CONSUMERS[consumer],
-        failed_at=failed_at or events.now(),
+        failed_at=failed_at or now(),
     )
     return copied.headers
 

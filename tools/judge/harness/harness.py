@@ -21,6 +21,8 @@ from terminal import config, console
 from common import exchange
 from common.plumbing.parameters import parameters
 from ecomarket import events
+from ecomarket.formats.fields import USER_CREATED
+from ecomarket.formats.times import now
 from terminal.urls import BrokerUrl
 from tools.brokers.control.sync_channel import Refused, SyncChannel
 from tools.judge.hand_in import working_copy
@@ -303,8 +305,8 @@ class Harness:
         body = events.encode(
             events.Event(
                 event_id,
-                events.USER_CREATED,
-                events.now(),
+                USER_CREATED,
+                now(),
                 user,
                 name,
                 f"u{event_id[:6]}@eco.example",
@@ -332,7 +334,7 @@ class Harness:
         properties = pika.BasicProperties(
             content_type=event.content_type,
             message_id=event.id,
-            type=events.USER_CREATED,
+            type=USER_CREATED,
             delivery_mode=2,
         )
         for tries_left in reversed(range(MAX_PUBLISH_ATTEMPTS)):
