@@ -23,8 +23,10 @@ from common.plumbing.locations import format_frame_location
 from ecomarket import simulation
 from ecomarket.consuming import copied_scripts, pace
 from ecomarket.database import problem
-from ecomarket.events import InvalidUser, completed, decode, id_of, prepare_copy
+from ecomarket.events import completed, decode
 from ecomarket.formats.fields import USER_CREATED, plain_type, shown
+from ecomarket.formats.ids import id_of, prepare_copy
+from ecomarket.formats.user_input import InvalidUser
 from ecomarket.state import maildir
 from ecomarket.state.ledger import Ledger
 from ecomarket.state.tables import warn_of_column_mismatch

@@ -13,8 +13,9 @@ from common.history import cut, journey_of, kept_headers, routing_key_of
 from common.plumbing.channels import Connection
 from common.settings import Settings
 from ecomarket import CONSUMERS
-from ecomarket.events import Event, decode, id_of, prepare_copy
+from ecomarket.events import Event, decode
 from ecomarket.formats.fields import MalformedEvent
+from ecomarket.formats.ids import id_of, prepare_copy
 from terminal.config.url_parts import NAME_BYTES
 from terminal.ownership import Declaration, Probe
 

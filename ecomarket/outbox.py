@@ -18,7 +18,8 @@ import pika
 from common.publishing.message import Message, OutboxEntry
 from ecomarket import EXCHANGE, routing_key
 from ecomarket.database import StateFile, state_errors
-from ecomarket.events import Event, id_of, properties, stored
+from ecomarket.events import Event, properties, stored
+from ecomarket.formats.ids import id_of
 from terminal.config import ScriptSettings
 from terminal.urls import BrokerUrl, addresses_of
 

@@ -7,10 +7,7 @@ from pathlib import Path
 
 from terminal import config, console
 from terminal.console import stopping
-from terminal.exit_codes import (
-    EXIT_BAD_CONFIG,
-    EXIT_INTERRUPTED,
-)
+from terminal.exit_codes import EXIT_BAD_CONFIG, EXIT_INTERRUPTED
 from terminal.sentences import mistakes, moved_venv
 
 NO_PACKAGES = (

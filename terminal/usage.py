@@ -9,9 +9,7 @@ from pathlib import Path
 from typing import NoReturn
 
 from terminal import console
-from terminal.exit_codes import (
-    EXIT_USAGE,
-)
+from terminal.exit_codes import EXIT_USAGE
 from terminal.sentences.argparse_spanish import flag_meant
 from terminal.urls import masked
 

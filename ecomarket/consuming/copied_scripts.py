@@ -20,7 +20,7 @@ from typing import NamedTuple
 from terminal import console
 from common.errors import ConfigError
 from ecomarket import CONSUMERS
-from ecomarket.events import new_id
+from ecomarket.formats.ids import new_id
 from ecomarket.scripts import CONSUMER_SCRIPTS
 from ecomarket.state.ledger import Ledger
 from ecomarket.state.sqlite_uri import sqlite_uri

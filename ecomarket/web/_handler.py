@@ -10,8 +10,8 @@ from http.server import BaseHTTPRequestHandler
 from typing import Any
 
 from terminal import console
-from ecomarket.events import InvalidUser
 from ecomarket.formats.fields import shown
+from ecomarket.formats.user_input import InvalidUser
 from ecomarket.web import _origins, _reading
 from ecomarket.web._messages import Refusal, Request, Response
 from terminal.config import KitError

@@ -47,6 +47,10 @@ def test_a_lesson_that_quotes_a_moved_file_shows_the_new_one(earlier):
         ("ecomarket/mail/__init__.py: class _SmtpSession > def send ... starttls", "def send(self"),
         ("ecomarket/mail/__init__.py: def _build_send_error", "def build_send_error"),
         ("ecomarket/mail/__init__.py: QUOTA =", "QUOTA ="),
+        ("ecomarket/events.py: def encode", "def encode"),
+        ("ecomarket/events.py: def new_id > uuid7", "return str(uuid.uuid7())"),
+        ("ecomarket/events.py: class InvalidUser", "class InvalidUser"),
+        ("ecomarket/events.py: def _description", "def description"),
         ("simulate_fail_publisher.py: MODES = ... unroutable", "MODES ="),
     ],
 )

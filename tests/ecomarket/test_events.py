@@ -12,6 +12,7 @@ import pytest
 from ecomarket import events
 from ecomarket.formats.cloudevents import MAX_BYTES
 from ecomarket.formats.fields import MalformedEvent
+from ecomarket.formats.user_input import InvalidUser
 
 pytestmark = pytest.mark.windows(reason="Windows has another clock and other limits for dates")
 EVENT = events.user_created("Zoë Ñandú 🎉", "zoe@eco.com")
@@ -201,7 +202,7 @@ def test_a_malformed_body_is_rejected_with_a_reason(body):
     ],
 )
 def test_an_invalid_user_is_rejected_with_exit_code_65(nombre, email):
-    with pytest.raises(events.InvalidUser) as raised:
+    with pytest.raises(InvalidUser) as raised:
         events.user_created(nombre, email)
     assert raised.value.exit_code == 65
 

@@ -10,6 +10,8 @@ import pytest
 from ecomarket import events, mail
 from ecomarket.dead_letters import DeadLetter
 from ecomarket.formats.fields import MalformedEvent
+from ecomarket.formats.ids import id_of, prepare_copy
+from ecomarket.formats.writing import SOURCE
 from tests.support.kit import failed_headers
 from tests.support.time_zones import JAPAN, MEXICO, in_zone
 
@@ -30,7 +32,7 @@ def test_each_of_the_three_forms_is_a_user_created(fields):
     assert (event.type, event.user_id) == ("UsuarioCreado", UUID)
     assert (event.nombre, event.email) == ("Ana Peña", "ana@eco.com")
     compressed = gzip.compress(json.dumps(fields).encode())
-    assert events.id_of(compressed, pika.BasicProperties()) == event.id
+    assert id_of(compressed, pika.BasicProperties()) == event.id
 
 
 @pytest.mark.parametrize(
@@ -46,7 +48,7 @@ def test_each_of_the_three_forms_is_a_user_created(fields):
 def test_fields_are_read_however_a_language_spells_them(names):
     spelled = dict(zip(names.split(), FULL.values(), strict=True))
     assert read(spelled) == read(FULL) == read(spelled | FULL)
-    assert events.id_of(json.dumps(spelled).encode(), pika.BasicProperties()) == "A-1"
+    assert id_of(json.dumps(spelled).encode(), pika.BasicProperties()) == "A-1"
 
 
 def test_one_uuid_under_two_spellings_agrees_however_it_is_written():
@@ -438,7 +440,7 @@ def test_the_flat_format_is_the_first_form_and_the_same_event_as_its_cloudevent(
         "email": "zoe@eco.com",
     }
     assert events.decode(events.encode(event)) == event
-    assert event.key == event._replace(source=events.SOURCE).key
+    assert event.key == event._replace(source=SOURCE).key
 
 
 def test_the_format_of_the_course_is_flat_and_has_the_user_in_id_too():
@@ -452,5 +454,5 @@ def test_the_format_of_the_course_is_flat_and_has_the_user_in_id_too():
 
 def test_a_dead_letter_without_any_id_does_not_take_the_one_made_up_for_its_replay():
     found = DeadLetter(pika.BasicProperties(), json.dumps(TYPED).encode())
-    events.prepare_copy(found.body, found.properties)
+    prepare_copy(found.body, found.properties)
     assert found.properties.message_id and found.id == ""

@@ -47,6 +47,12 @@ MOVED = {
 }
 # These files still exist, but some of their lines are now in others. The order is the earlier one.
 SPLIT = {
+    "ecomarket/events.py": (
+        "ecomarket/events.py",
+        "ecomarket/formats/writing.py",
+        "ecomarket/formats/user_input.py",
+        "ecomarket/formats/ids.py",
+    ),
     "ecomarket/mail/__init__.py": (
         "ecomarket/mail/_errors.py",
         "ecomarket/mail/__init__.py",
@@ -58,5 +64,6 @@ SPLIT = {
 }
 # These names have lost their underscore in that split.
 DROPPED_UNDERSCORE = re.compile(
-    r"\b_(?=Smtp|watch\b|reply_as_single|build_(send|error|connection))"
+    r"\b_(?=Smtp|watch\b|reply_as_single|build_(send|error|connection)"
+    r"|(APP_ID|as_id|description|field_like|format_and_data|source_of|to_json|trimmed)\b)"
 )

@@ -25,7 +25,7 @@ from pika.spec import (
 )
 
 from common.plumbing.pika_patches import without_deep_headers
-from ecomarket import events
+from ecomarket.formats.ids import id_of
 from tools.wire.events import (
     Confirmed,
     ConsumerCancelled,
@@ -99,7 +99,7 @@ class PartialMessage:
     def to_message(self) -> Message:
         message_id = (
             field_as_text(self.properties.message_id)
-            or events.id_of(self.body, self.properties)
+            or id_of(self.body, self.properties)
             or hashlib.sha256(self.body).hexdigest()[:HASH_DIGITS]
         )
         expiration_ms = field_as_text(self.properties.expiration)

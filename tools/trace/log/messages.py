@@ -11,9 +11,10 @@ from terminal import console
 from common.exchange import retry_delay_s
 from common.history import attempt_of, replays_of, routing_key_of
 from ecomarket import simulation
-from ecomarket.events import decode, id_of
+from ecomarket.events import decode
 from ecomarket.formats.cloudevents import attributes_in
 from ecomarket.formats.fields import MalformedEvent
+from ecomarket.formats.ids import id_of
 from tools.trace.log.redaction import hide_secrets
 from tools.wire.events import Message
 from tools.wire.relay_process import MAX_BODY_BYTES
