@@ -6,6 +6,8 @@ from collections.abc import Iterator
 from functools import cached_property
 from typing import cast
 
+import pika
+
 from common import dead_letters
 from common.errors import ConfigError
 from common.exchange import DEAD_LETTER_QUEUE, retry_delay_s
@@ -46,7 +48,7 @@ class NoDeadLetterQueue(ConfigError):
 class DeadLetter(dead_letters.DeadLetter):
     """A dead letter with the kit's Spanish names. Its body is parsed only when it is needed."""
 
-    def __init__(self, properties, body: bytes, tag: int = 0) -> None:
+    def __init__(self, properties: pika.BasicProperties, body: bytes, tag: int = 0) -> None:
         super().__init__(properties, body, tag)
         if not dead_letters.can_be_source(self.source_queue):
             self.source_queue = ""

@@ -4,6 +4,7 @@ import os
 import re
 import sys
 from pathlib import Path
+from types import TracebackType
 
 from terminal import config, console
 from terminal.console import stopping
@@ -40,7 +41,9 @@ def old_pika() -> str:
     return f"El kit necesita pika 1.5.2 o un 1.5 posterior, y {file} es el {version}: {advice}."
 
 
-def before_run(kind, error, traceback) -> None:
+def before_run(
+    kind: type[BaseException], error: BaseException, traceback: TracebackType | None
+) -> None:
     """Explain what ends a script during its imports: Ctrl-C, a missing module or an old pika.
 
     cli.py makes this sys.excepthook, and each script imports that module before pika."""

@@ -2,10 +2,11 @@
 
 import sys
 import time
+from argparse import Namespace
 from collections import Counter, OrderedDict
 from collections.abc import Callable, Iterable, Iterator
 from itertools import takewhile
-from typing import Any
+from typing import Any, Self
 
 from terminal import console
 from common import ACK, NACK, RETURN, TIMEOUT
@@ -44,13 +45,13 @@ class Tally:
 
     At level 3, the publisher also calls follow()."""
 
-    def __init__(self, options):
+    def __init__(self, options: Namespace) -> None:
         self.options = options
         self.counts = Counter[str]()
         self._kind = {key: vars(options)[key] for key in ("level", "mode") if key in options}
         self.wanted = "returned" if self._kind.get("mode") == "unroutable" else "confirmed"
-        self.channel = None
-        self.outbox = None
+        self.channel: Any = None
+        self.outbox: Any = None
         # How many rows --resume leaves for each other vhost and broker
         self._left_out: dict[tuple[str, str | None], int] = {}
         self._broke_off = False
@@ -121,10 +122,12 @@ class Tally:
             # The next line overwrites this one, because any other line is longer.
             print(progress, end="\r", file=sys.stderr, flush=True)
 
-    def __enter__(self):
+    def __enter__(self) -> Self:
         return self
 
-    def __exit__(self, kind, error, _) -> bool:
+    def __exit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, _: object
+    ) -> bool:
         """Print the summary, even if the publisher was interrupted."""
         # Erase it: the summary may go to a file, and then does not overwrite it.
         if self._progress:
@@ -139,7 +142,7 @@ class Tally:
         if is_expected or self._is_outbox_file_missing():
             self._print_totals(ended=kind is None)
             self._print_left_out()
-        if self._broke_off:
+        if self._broke_off and isinstance(error, BrokerUnavailable):
             console.print_error(
                 f"{sentence(error)} De lo enviado puede haberse perdido algo, y"
                 " nadie sabe qué: el nivel 3 lo habría enviado de nuevo."

@@ -51,9 +51,14 @@ def _long_flags(parser: argparse.ArgumentParser) -> list[str]:
     ]
 
 
-def parse_number(
-    pattern: str, convert: Callable, description: str, minimum: float, maximum: float, text: str
-):
+def parse_number[Number: (int, float)](
+    pattern: str,
+    convert: Callable[[str], Number],
+    description: str,
+    minimum: float,
+    maximum: float,
+    text: str,
+) -> Number:
     text = re.sub(r",(?=[0-9]{1,2}$)", ".", text)  # 0,5 has a decimal comma, and 1,000 may not.
     if not re.fullmatch(pattern, text) or not minimum <= convert(text) <= maximum:
         raise argparse.ArgumentTypeError(f"escribe {description} de {minimum} a {maximum}")

@@ -33,7 +33,7 @@ _MAGIC = re.compile(b"|".join(map(re.escape, [*_MODULES, *_ZLIB_HEADERS, *_NAMES
 _COMPRESSED_ENCODING = re.compile(r"\b(?:br|brotli|compress|lz\w+|snappy|zstd)\b")
 
 
-def decompressed(body: bytes, properties, max_bytes: int) -> bytes:
+def decompressed(body: bytes, properties: object, max_bytes: int) -> bytes:
     """Return the body, decompressed if the standard library can do that.
 
     Stop at `max_bytes`, so that memory cannot run out. Raises MalformedEvent."""
@@ -58,7 +58,7 @@ def decompressed(body: bytes, properties, max_bytes: int) -> bytes:
     return plain
 
 
-def refusal(body: bytes, properties) -> MalformedEvent | None:
+def refusal(body: bytes, properties: object) -> MalformedEvent | None:
     """Return the error that names the compression of an unreadable body, if it has one."""
     declared = _COMPRESSED_ENCODING.search(_encoding_of(properties))
     name = (
@@ -79,6 +79,6 @@ def _magic_of(body: bytes) -> bytes:
     return found[0] if found else b""
 
 
-def _encoding_of(properties) -> str:
+def _encoding_of(properties: object) -> str:
     """Return content_encoding. It may have two parts: Spring writes deflate:UTF-8."""
     return str(getattr(properties, "content_encoding", None) or "").lower()

@@ -48,7 +48,7 @@ _NO_ID = (
 )
 
 
-def is_flat(content: object, properties) -> TypeGuard[dict]:
+def is_flat(content: object, properties: object) -> TypeGuard[dict]:
     """Return whether a decoded body is a flat event. A malformed CloudEvent is not one."""
     if not isinstance(content, dict) or "specversion" in content:
         return False
@@ -104,7 +104,7 @@ def without(content: dict, names: tuple[str, ...]) -> dict:
     }
 
 
-def own_id_of(content: dict, properties) -> str:
+def own_id_of(content: dict, properties: object) -> str:
     """Return the id that the publisher gave the event, or "". Raises MalformedEvent."""
     if event_id := _read_id_field(content, "event_id"):
         return event_id
@@ -114,7 +114,7 @@ def own_id_of(content: dict, properties) -> str:
     )
 
 
-def id_of(content: dict, properties) -> str:
+def id_of(content: dict, properties: object) -> str:
     """Return the id of the event, or "" if it has no id at all. Raises MalformedEvent."""
     if event_id := own_id_of(content, properties):
         return event_id
@@ -128,7 +128,7 @@ def is_complete(content: dict) -> bool:
     return all(value_of(content, name) is not None for name in ("event_type", "event_id"))
 
 
-def user_of(content: dict, properties, routing_key: str) -> tuple[str, str, str]:
+def user_of(content: dict, properties: object, routing_key: str) -> tuple[str, str, str]:
     """Return the id, name and e-mail address of a new user. Raises MalformedEvent."""
     if not _find_keys_for_field(content, "event_type"):
         # Its patterns would slow down the start of every script.
@@ -179,7 +179,7 @@ def name_and_address_of(content: dict) -> dict[str, Any]:
     return {"nombre": nombre, "email": email}
 
 
-def time_of(content: dict, properties) -> str:
+def time_of(content: dict, properties: object) -> str:
     """Return the time in RFC 3339. One without a zone gets a Z. Raises MalformedEvent.
 
     A time that cannot be read is refused only under the exact name `timestamp`."""

@@ -2,6 +2,7 @@
 
 import uuid
 from contextlib import suppress
+from types import SimpleNamespace
 
 import pika
 
@@ -16,7 +17,7 @@ def new_id() -> str:
     return str(uuid.uuid7())
 
 
-def id_of(body: bytes, properties) -> str:
+def id_of(body: bytes, properties: pika.BasicProperties | SimpleNamespace) -> str:
     """Return the event's id, even if the event is invalid.
 
     If it has none, return the message_id."""

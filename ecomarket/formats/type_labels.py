@@ -37,7 +37,7 @@ _METADATA = re.compile("meta|metadata|metadatos|headers?|cabeceras?|contexto?")
 _MAX_TYPE_LENGTH = 255  # as in the AMQP property
 
 
-def refuse_other_type(content: dict, properties, routing_key: str) -> None:
+def refuse_other_type(content: dict, properties: object, routing_key: str) -> None:
     """Raise MalformedEvent if a part of the message may name a type that is no sign-up."""
     for place, label, value in _labelled_values(content, properties):
         if isinstance(value, bytes):  # Some clients write a header so.
@@ -67,7 +67,7 @@ def _names_other_type(label: str, value: object) -> bool:
     return bool(_OTHER_TYPE.fullmatch(plain))
 
 
-def _labelled_values(content: dict, properties) -> Iterator[tuple[str, str, object]]:
+def _labelled_values(content: dict, properties: object) -> Iterator[tuple[str, str, object]]:
     """Yield each value of a message, after what an error calls its place, and its label."""
     yield "la propiedad", "type", getattr(properties, "type", None)
     for label, value in content.items():

@@ -8,11 +8,15 @@ from difflib import get_close_matches
 from functools import cache
 from io import StringIO
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from common.errors import ConfigError
 from terminal.config._values import CHECKED_ON_USE, NAMES
 from terminal.config.sources import warn
 from terminal.text_files import MB, UnreadableText, is_readable, read_text
+
+if TYPE_CHECKING:  # kit.py loads this module before python-dotenv is installed.
+    from dotenv.parser import Binding
 
 COMPOSE_NAMES = {"RABBITMQ_USER", "RABBITMQ_PASSWORD"}  # docker-compose.yml reads them too.
 _SINGLE_QUOTED = re.compile(r"'((?:\\.|[^'\\])*)'", re.DOTALL)
@@ -134,7 +138,7 @@ def _note_bad_line(found: Dotenv, number: int, text: str, problem: str) -> None:
         found.unused[number] = ""
 
 
-def _line_number(line) -> int:
+def _line_number(line: Binding) -> int:
     """Return the line's number in the file.
 
     If empty lines precede it, python-dotenv gives the number of the first of those.

@@ -2,7 +2,7 @@
 
 import sys
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from datetime import UTC, datetime
 
 from terminal.console._output import (
@@ -69,7 +69,9 @@ def print_totals(consumer: str, counts: Mapping[str, int]) -> None:
     print_line(f"{consumer}: {', '.join(totals)}.")
 
 
-def print_report(db, report: Callable, draw: Callable) -> None:
+def print_report[Store](
+    db: Store, report: Callable[[Store], dict], draw: Callable[[Store], Iterable[str]]
+) -> None:
     """Print what a consumer has stored: report(db) with --json, or else the lines of draw(db)."""
     if is_json_mode():
         return print_json(report(db))

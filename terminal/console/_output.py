@@ -67,18 +67,18 @@ def end_at_closed_pipe(ends: bool) -> None:
     _ends_at_closed_pipe = ends
 
 
-def paint(text: str, colour: str | None, stream=None) -> str:
+def paint(text: str, colour: str | None, stream: TextIO | None = None) -> str:
     if colour and takes_colour(stream or out()):
         return f"\x1b[{_COLOURS[colour]}m{text}\x1b[0m"
     return text
 
 
-def width(stream) -> int | None:
+def width(stream: TextIO) -> int | None:
     """Return the number of columns of the terminal, or None without a terminal or with --json."""
     return shutil.get_terminal_size().columns if stream.isatty() and not _json_mode else None
 
 
-def wrapped(text: str, stream) -> str:
+def wrapped(text: str, stream: TextIO) -> str:
     """Return the text with its long lines broken between words, at the width of the terminal."""
     columns = width(stream)
     return (
@@ -105,11 +105,11 @@ def takes_escape_codes(stream: TextIO) -> bool:
 
 
 @functools.cache
-def takes_colour(stream) -> bool:
+def takes_colour(stream: TextIO) -> bool:
     return takes_escape_codes(stream) and not os.environ.get("NO_COLOR")
 
 
-def out():
+def out() -> TextIO:
     """Return the stream for messages to people. With --json that is stderr: stdout is for data."""
     return sys.stderr if _json_mode else sys.stdout
 
@@ -167,19 +167,19 @@ def _print_gap(lines: int) -> None:
     _write_or_drop(out(), paint(text, "warn") + "\n", False)
 
 
-def write(stream, text: str, is_data: bool = False) -> None:
+def write(stream: TextIO, text: str, is_data: bool = False) -> None:
     backlog = _backlog
     later = functools.partial(_write_or_drop, stream, text, is_data)
     if not (backlog and backlog.add(later, text.count("\n"), is_data)):
         _write_now(stream, text, is_data)
 
 
-def _write_or_drop(stream, text: str, is_data: bool) -> None:
+def _write_or_drop(stream: TextIO, text: str, is_data: bool) -> None:
     with suppress(OutputError):
         _write_now(stream, text, is_data)
 
 
-def _write_now(stream, text: str, is_data: bool) -> None:
+def _write_now(stream: TextIO, text: str, is_data: bool) -> None:
     try:
         with _lock:  # Several threads may print.
             stream.write(text if is_data else windows.mark_for(stream) + text)
