@@ -15,7 +15,7 @@ NO_PACKAGES = (
     "A este Python le faltan los paquetes del kit. Activa el entorno en esta terminal:"
     " source .venv/bin/activate (PowerShell: .venv\\Scripts\\Activate.ps1; si no te"
     " deja, antes Set-ExecutionPolicy -Scope Process Bypass). Si no hay"
-    " .venv, o es de un Python antiguo, python3 kit.py broker up lo prepara."
+    " .venv, python3 kit.py broker up lo prepara."
 )
 NO_SQLITE = (
     "A este Python le falta sqlite3, con el que el kit guarda lo procesado: usa el Python"

@@ -12,7 +12,6 @@ from admin.queues.queue_statistics import Management
 from admin.queues.status import Found
 from common.exchange import DEAD_LETTER_QUEUE
 from common.plumbing.channels import Connection
-from ecomarket.events import now
 from ecomarket.formats.times import now
 from terminal.config import EXCHANGE, EXCHANGE_TYPE, ScriptSettings
 
