@@ -14,7 +14,7 @@ from tests.support.paths import ROOT, SOLUTION_FOLDERS
 
 pytestmark = pytest.mark.slow
 NOT_OF_THE_KIT = shutil.ignore_patterns(
-    ".git", ".venv", ".state", ".env", "build", "node_modules", "__pycache__", ".*_cache"
+    ".git", ".venv*", ".state", ".env", "build", "node_modules", "__pycache__", ".*_cache"
 )
 
 

@@ -20,6 +20,12 @@ def test_an_update_from_a_zip_deletes_the_kits_code_and_no_folder_of_the_users(p
     assert folders == sorted([*PACKAGES, "benchmarks", "docs", "tests", "tools"])
 
 
+@pytest.mark.parametrize("page", PAGES)
+def test_git_ignores_the_new_name_of_an_old_environment(page):
+    [name] = set(re.findall(r"`(\.venv[^`/]+)`", read(ROOT / page)))
+    assert f"/{name}" in read(ROOT / ".gitignore").splitlines()
+
+
 @pytest.mark.skipif(not shutil.which("git"), reason="no git on this machine")
 @pytest.mark.parametrize("page", PAGES)
 def test_a_clone_with_a_commit_of_its_own_is_updated_with_the_defaults_of_git(page, tmp_path):
