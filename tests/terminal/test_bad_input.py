@@ -223,7 +223,7 @@ def test_an_old_python_is_told_which_one_the_kit_needs(script):
     result = subprocess.run(command, cwd=ROOT, capture_output=True)
     [sentence] = result.stderr.splitlines()
     assert (result.returncode, result.stdout) == (1, b"")
-    assert b"Python 3.15" in sentence and b"es el 3.9" in sentence and b".venv" in sentence
+    assert b"Python 3.15" in sentence and b"es el 3.9" in sentence and b".venv.orig" in sentence
     assert b"python3.15 kit.py broker up" in sentence and b"borra" not in sentence
 
 
