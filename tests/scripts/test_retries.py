@@ -136,7 +136,7 @@ def test_malformed_is_an_unchanged_dead_letter_of_each_consumer(kit):
 
 @pytest.mark.slow
 def test_the_broker_dead_letters_each_copy_once_however_often_its_event_is_retried(kit):
-    """Newer brokers drop a message after four such hops (docs/facts.md, broker 32)."""
+    """Each copy is a new message, without the x-death of the attempts before it."""
     kit = kit.using(delays="0.1,0.1,0.2,0.2,0.3,0.3")
     kit.declare()
     fail(kit, "transient")
