@@ -21,9 +21,15 @@ _MORE_THAN_CACHE_BYTES = 4_000_000  # A row of this size has to reach the disk b
 def result_code(error: BaseException) -> int:
     """Return the primary result code of an error, or SQLITE_OK if SQLite has not reported it.
 
-    An extended code, such as SQLITE_IOERR_WRITE, has the primary one in its lowest byte.
+    An extended code, such as SQLITE_IOERR_WRITE, has the primary one in its lowest byte. An error
+    that a handler raises in its own words has the code of the one that it was handling.
     """
-    return getattr(error, "sqlite_errorcode", sqlite3.SQLITE_OK) & 0xFF
+    reported: BaseException | None = error
+    while isinstance(reported, sqlite3.Error):
+        if code := getattr(reported, "sqlite_errorcode", None):
+            return int(code) & 0xFF
+        reported = reported.__context__
+    return sqlite3.SQLITE_OK
 
 
 def is_file_error(error: BaseException) -> bool:

@@ -23,7 +23,7 @@ from common.consuming.crash_loop import MAX_STARTS
 from common.errors import is_debugger_quit
 from common.exchange import declare
 from common.ledger import sqlite
-from common.ledger.sqlite_errors import reproduce_file_error
+from common.ledger.sqlite_errors import reproduce_file_error, result_code
 from common.plumbing import traffic
 from common.plumbing.locations import is_application_error
 from common.plumbing.pika_patches import socket_of
@@ -304,3 +304,13 @@ def test_a_long_wait_for_another_process_is_logged_and_the_event_is_done(
         ledger.commit()
         assert other.execute("SELECT * FROM effects").fetchall() == [(1,)]
     assert records.codes == ["locked"]
+
+
+def test_an_error_that_a_handler_words_anew_keeps_its_result_code():
+    with pytest.raises(sqlite3.DatabaseError, match="al guardar") as raised:
+        try:
+            raise sqlite_error("disk I/O error")
+        except sqlite3.Error as error:
+            raise sqlite3.DatabaseError(f"al guardar: {error}") from error
+    assert result_code(raised.value) == sqlite3.SQLITE_IOERR
+    assert result_code(sqlite3.DatabaseError("disk I/O error")) == sqlite3.SQLITE_OK
