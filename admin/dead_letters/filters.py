@@ -13,9 +13,9 @@ from ecomarket.dead_letters import DeadLetter, DeadLetters
 class Filter:
     """The flags that choose some dead letters, and leave the others in the queue.
 
-    Each field is the flag of that name, and is None if the flag is not given. A new filter needs a
-    field and a condition in accepts(). The checks of the flags, and the guard against a policy that
-    deletes what is left in the queue, then learn of it from given()."""
+    Each field is the flag of that name, and is None or False if the flag is not given. A new filter
+    needs a field and a condition in accepts(). The checks of the flags, and the guard against a
+    policy that deletes what is left in the queue, then learn of it from given()."""
 
     consumer: str | None
     id: str | None
@@ -28,7 +28,7 @@ class Filter:
         return {
             f"--{name.replace('_', '-')}": value
             for name, value in vars(self).items()
-            if value is not None
+            if value is not None and value is not False
         }
 
     def accepts(self, found: DeadLetter) -> bool:

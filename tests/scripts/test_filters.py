@@ -84,3 +84,8 @@ def test_an_added_filter_may_not_be_empty_or_go_with_a_file(parse, capsys, flags
     with pytest.raises(SystemExit, match="2"):
         parse(flags.split())
     assert words in capsys.readouterr().err
+
+
+def test_a_switch_that_is_off_is_not_given_and_a_zero_is():
+    wanted = Filter(consumer=None, id=None, error=False, since=None, limit=0)
+    assert wanted.given() == {"--limit": 0}
