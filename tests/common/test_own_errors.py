@@ -307,10 +307,13 @@ def test_a_long_wait_for_another_process_is_logged_and_the_event_is_done(
 
 
 def test_an_error_that_a_handler_words_anew_keeps_its_result_code():
-    with pytest.raises(sqlite3.DatabaseError, match="al guardar") as raised:
+    def save() -> None:
         try:
             raise sqlite_error("disk I/O error")
         except sqlite3.Error as error:
             raise sqlite3.DatabaseError(f"al guardar: {error}") from error
+
+    with pytest.raises(sqlite3.DatabaseError, match="al guardar") as raised:
+        save()
     assert result_code(raised.value) == sqlite3.SQLITE_IOERR
     assert result_code(sqlite3.DatabaseError("disk I/O error")) == sqlite3.SQLITE_OK
