@@ -1,5 +1,8 @@
 """What a broker that is stopped in order keeps without any confirm (docs/facts.md, broker 57)."""
 
+import os
+import signal
+
 import pika
 import pytest
 
@@ -41,3 +44,20 @@ def test_an_orderly_stop_keeps_the_persistent_messages_that_a_count_has_included
     for kind, kept in ("quorum", bodies), ("classic", bodies[1::2]):
         own_kit.wait_for_depth(kind, len(kept))
         assert sorted(body for _, body in own_kit.messages(kind)) == sorted(kept)
+
+
+@pytest.mark.heavy("3.10", reason="CI runs it on 4.3")
+@pytest.mark.also_on_rabbitmq("3.10", reason="each version removes its pid file in its own way")
+@pytest.mark.not_on_windows("it has no SIGTERM")
+def test_a_node_that_dies_while_it_stops_has_not_stopped_in_order(own_kit, monkeypatch):
+    node, send = own_kit.node, os.kill
+    assert node.stop()
+    node.start()
+
+    def crash_at_sigterm(pid, number):
+        send(pid, signal.SIGKILL if number == signal.SIGTERM else number)
+
+    with monkeypatch.context() as patch:
+        patch.setattr(os, "kill", crash_at_sigterm)
+        assert not node.stop()
+    node.start()

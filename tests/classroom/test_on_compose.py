@@ -103,6 +103,9 @@ def test_a_class_on_docker_compose_leaves_guest_on_this_computer(docker):
     broker.release_port()
     compose.run_rabbitmqctl("eval", 'file:write_file("/tmp/same-container", "").')
     broker.kill()
+    assert not broker.stop(), "a killed container has not stopped in order"
+    broker.start()
+    assert broker.stop()
     broker.start()
     channel(students["alumno-01"]).close()
     assert "true" in compose.run_rabbitmqctl("eval", 'filelib:is_file("/tmp/same-container").')

@@ -10,7 +10,6 @@ The board keeps them open when it restarts the container, as Docker itself does 
 import json
 import os
 import shutil
-import time
 from enum import Enum
 from functools import cached_property
 from pathlib import Path
@@ -32,6 +31,7 @@ from tools.system.wait import wait_until
 
 SERVICE = "rabbitmq"  # its name in docker-compose.yml
 AMQP_PORT = AMQP_PORTS["amqp"]
+EXIT_CODE_FORMAT = "--format={{.State.ExitCode}}"
 PORT_BINDINGS_FORMAT = '--format={{json (index .HostConfig.PortBindings "5672/tcp")}}'
 WILDCARD_ADDRESSES = {"", "0.0.0.0"}  # as Docker lists a port that is published without an address
 EMPTY_ENV = Path(__file__).with_name("empty.env")
@@ -44,7 +44,6 @@ CLASSROOM_HOST_FILE = "compose-class"  # this computer's address for a class
 
 CHECK_TIMEOUT_S = 20
 PULL_TIMEOUT_S = 900  # the first start downloads the image
-STOP_GRACE_S = 10  # Compose's default: after it, `stop` kills the container
 BOARD_TIMEOUT_S = 3  # for a running board to notice that the broker has started
 
 
@@ -122,9 +121,8 @@ class ComposeBroker(Broker):
         self._run_service_command("up", "-d", class_host=host if is_open else "")
 
     def stop(self) -> bool:
-        began_at = time.monotonic()
-        self._run_service_command("stop")
-        return time.monotonic() < began_at + STOP_GRACE_S
+        self._run_service_command("stop")  # It kills a container that takes too long.
+        return _inspect_container(EXIT_CODE_FORMAT).strip() == "0"
 
     def kill(self) -> None:
         self._run_service_command("kill")
@@ -191,14 +189,18 @@ class ComposeBroker(Broker):
             raise KitError(f"docker compose {arguments[0]} no funcionó:\n{failure}")
 
 
-def _published_addresses() -> set[str]:
-    """Ask Docker at which addresses the container publishes AMQP, even if it is stopped."""
+def _inspect_container(format_flag: str) -> str:
+    """Ask Docker about the container, even if it is stopped. Return "" if there is none."""
     command, environment = _base_command_and_environment()
     listed = output_of([*command, "ps", "--all", "--quiet", SERVICE], CHECK_TIMEOUT_S, environment)
     if not listed.strip():
-        return set()
-    container = listed.split()[-1]
-    bindings = output_of(["docker", "inspect", PORT_BINDINGS_FORMAT, container], CHECK_TIMEOUT_S)
+        return ""
+    return output_of(["docker", "inspect", format_flag, listed.split()[-1]], CHECK_TIMEOUT_S)
+
+
+def _published_addresses() -> set[str]:
+    """Return the addresses at which the container publishes AMQP."""
+    bindings = _inspect_container(PORT_BINDINGS_FORMAT)
     return {binding["HostIp"] for binding in json.loads(bindings or "null") or ()}
 
 

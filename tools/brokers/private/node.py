@@ -223,7 +223,7 @@ class Node:
     def stop(self) -> bool:
         """Shut the node down cleanly: it closes its connections and writes its data.
 
-        If it has not exited in time, kill it, say so, and return False."""
+        Return whether it has done all that. If it has not exited in time, kill it and say so."""
         self.thaw()
         if self.pid is None:
             self.ctl("stop")
@@ -232,8 +232,7 @@ class Node:
                 self.ctl("stop")
         else:
             os.kill(self.pid, signal.SIGTERM)
-        has_exited = bool(wait_until(lambda: self.pid is None, STOP_TIMEOUT_S))
-        if not has_exited and self.running:
+        if not wait_until(lambda: self.pid is None, STOP_TIMEOUT_S) and self.running:
             self.kill()
             console.print_line(
                 f"El nodo privado de RabbitMQ no se paró en {STOP_TIMEOUT_S} s, así que el kit ha"
@@ -242,7 +241,7 @@ class Node:
                 "warn",
             )
         self._wait_for_exit()
-        return has_exited
+        return not self._broker_pid_file.exists()  # A node that dies leaves it behind.
 
     def freeze(self) -> None:
         """Suspend the node: its connections stay open and get no answer."""
@@ -335,12 +334,15 @@ class Node:
         """Return the version of the installed RabbitMQ. Erlang may print a warning before it."""
         return self.ctl("version").strip().rpartition("\n")[2]
 
+    @property
+    def _broker_pid_file(self) -> Path:
+        return self.folder / "data" / f"{self.name}@localhost.pid"
+
     def _broker_pid(self) -> int:
         """Return the pid of the Erlang VM. Raises ProcessLookupError.
 
         On Windows it differs from `pid`, which belongs to the start script."""
-        pid_file = self.folder / "data" / f"{self.name}@localhost.pid"
-        pid = read_or_empty(pid_file) if WINDOWS else self.pid
+        pid = read_or_empty(self._broker_pid_file) if WINDOWS else self.pid
         if not pid:
             raise ProcessLookupError
         return int(pid)
