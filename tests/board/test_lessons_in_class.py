@@ -67,6 +67,7 @@ def test_a_class_that_is_prepared_after_a_rehearsal_starts_at_step_one(kit: Kit,
 
 
 @pytest.mark.any_broker
+@pytest.mark.heavy(reason="it plays a lesson in a browser")
 def test_wherever_a_lesson_offers_to_go_on_it_can_also_begin_again(kit: Kit, page: Any) -> None:
     store_rehearsal(kit)
     reader = at_school(page, kit)
@@ -145,6 +146,7 @@ def bind_durable_queue(kit: Kit, name: str) -> None:
         channel.queue_bind(name, EXCHANGE)
 
 
+@pytest.mark.heavy(reason="it plays a lesson in a browser")
 def test_a_subscriber_that_ended_with_the_broker_is_no_stranger_until_one_takes_its_name(
     start_outage: Callable[[], Reader], own_kit: Kit
 ) -> None:
@@ -171,6 +173,7 @@ def test_while_the_broker_is_down_the_question_names_the_strangers_queues_and_no
 
 
 @pytest.mark.any_broker
+@pytest.mark.heavy(reason="it plays a lesson in a browser")
 def test_on_a_schools_broker_lesson_10_fits_and_its_copied_line_leads_through_the_board(
     kit: Kit, page: Any
 ) -> None:

@@ -103,6 +103,7 @@ def test_who_predicts_that_level_2_stays_beside_an_older_event_is_right(teacher:
     assert teacher.names_in("email_queue") == ["Marta"]
 
 
+@pytest.mark.heavy(reason="it restarts the broker in a browser")
 def test_the_losses_include_the_events_that_are_older_than_the_board(teacher: Teacher) -> None:
     teacher.publish_in_a_terminal(level=1, count=3)
     teacher.publish_in_a_terminal(level=2, count=2)
@@ -114,6 +115,7 @@ def test_the_losses_include_the_events_that_are_older_than_the_board(teacher: Te
     assert teacher.names_in("email_queue") == ["Ana", "Ana", "Marta", "Marta"]
 
 
+@pytest.mark.heavy(reason="it restarts the broker in a browser")
 def test_a_loss_stays_in_view_after_a_second_restart_a_publish_and_a_reload(
     teacher: Teacher,
 ) -> None:
@@ -129,6 +131,7 @@ def test_a_loss_stays_in_view_after_a_second_restart_a_publish_and_a_reload(
     teacher.sees_notes("email_queue", "3 perdidos")
 
 
+@pytest.mark.heavy(reason="it restarts the broker in a browser")
 def test_a_queue_says_that_its_consumer_may_have_finished_a_lost_event(teacher: Teacher) -> None:
     page, count = teacher.page, 60  # They take a minute, which outlasts a slow stop.
     consumers = box(page, "Consumidores de loyalty_queue")

@@ -86,6 +86,7 @@ def test_a_missing_file_is_a_no_and_a_missing_package_is_not(kit, project, teach
 
 @pytest.mark.slow
 @pytest.mark.any_broker
+@pytest.mark.heavy(reason="it waits for consumers that never rest")
 def test_a_consumer_that_fills_its_record_before_the_simulator_runs_keeps_its_ack(
     kit, project, monkeypatch
 ):

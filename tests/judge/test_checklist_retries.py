@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.support.checklist import SHARED, check_mistake
+from tests.support.checklist import SHARED, check_mistake, with_heavy_marks
 from tools.judge.checklist.items import NO, UNCHECKED
 from tools.judge.checklist.projects import READER
 
@@ -28,10 +28,11 @@ MISTAKES = {
         *(SHARED, "    publish_confirmed(connection, body, copy", "    dict(a=body, b=copy"),
     ),
 }
+IN_CI = {"equal delays", "the reader's queue"}  # one for each column
 
 
 @pytest.mark.slow
 @pytest.mark.any_broker
-@pytest.mark.parametrize("mistake", MISTAKES)
+@pytest.mark.parametrize("mistake", with_heavy_marks(MISTAKES, IN_CI))
 def test_a_mistake_of_one_line_changes_only_its_own_cells(kit, tmp_path, mistake):
     check_mistake(kit.url, tmp_path, *MISTAKES[mistake])

@@ -3,6 +3,8 @@
 import shutil
 from pathlib import Path
 
+import pytest
+
 from tests.support import repetitions
 from tests.support.paths import ROOT
 from tools.judge.checklist import grading
@@ -39,3 +41,8 @@ def check_mistake(
     edit(project / file, *change)
     row = checked(url, project)
     assert failing(row) == cells and words in row.as_json()["motivos"], row.list_reasons()
+
+
+def with_heavy_marks(mistakes: dict, in_ci: set[str]) -> list:
+    heavy = pytest.mark.heavy(reason="CI has another mistake for its column")
+    return [pytest.param(name, marks=() if name in in_ci else heavy) for name in mistakes]
