@@ -33,7 +33,7 @@ from common.ledger.sqlite import SQLiteLedger
 from ecomarket.database import StateError, StateFile, unusable_file_error
 from ecomarket.events import Event
 from ecomarket.formats.fields import USER_CREATED, UUID, as_uuid, canonical_type, shown
-from ecomarket.state import checksums, people
+from ecomarket.state import checksums, people, people_migration
 from ecomarket.state.sqlite_uri import sqlite_uri
 
 TABLE = """CREATE TABLE IF NOT EXISTS done (
@@ -68,7 +68,7 @@ class Ledger(StateFile, SQLiteLedger):
         super().__init__(path, TABLE + tables, stop_wanted)
         if not for_report:
             self.add_missing_column("done", "person", "INTEGER")
-            people.migrate(self)
+            people_migration.migrate(self)
 
     def handle(self, event: Event, handler: Callable[[Event, sqlite3.Connection], str]) -> str:
         began_at = time.monotonic()

@@ -1,4 +1,4 @@
-"""The key under which a ledger notes that a person has signed up, and its migration.
+"""The key under which a ledger notes that a person has signed up.
 
 The key has the user's id, a digest of the address, and the ledger's scope. The id comes first, so
 that the rows of one batch are neighbours in the file. The address itself is not stored, because no
@@ -7,56 +7,10 @@ row is ever deleted. The name is left out, because a later event about the user 
 
 from hashlib import blake2b
 
-from ecomarket.database import StateFile
-
 _DIGEST_BYTES = 8
-# No id has a line break. A key of format 12 begins with two. One of format 11 begins with one, and
-# has the address. So a range of the table's index holds all that is left to migrate.
-_NOT_MIGRATED = "event_id >= char(10, 32) AND event_id < char(11)"
-_VACUUM_IS_DUE = "\nvacuum"  # This row lies in that range, so a killed migration is taken up again.
-_TABLES_WITHOUT_KEY = """SELECT name FROM sqlite_master AS t
-    WHERE type = 'table' AND rootpage > 0 AND name NOT GLOB 'sqlite_*'
-    AND NOT EXISTS (SELECT 1 FROM pragma_table_info(t.name) WHERE pk)
-    AND NOT EXISTS (SELECT 1 FROM pragma_index_list(t.name))"""
 
 
 def key_of(user_id: str, email: str, scope: str) -> str:
     digest = blake2b(f"{user_id}\n{email.lower()}".encode(), digest_size=_DIGEST_BYTES)
     front = "" if "@" in user_id else user_id  # Some publishers use the address as the id.
     return f"\n\n{front}\t{digest.hexdigest()}\t{scope}"
-
-
-def migrate(ledger: StateFile) -> None:
-    """Replace the keys of format 11, and leave no trace of their addresses in the file."""
-    if not ledger.execute(f"SELECT 1 FROM done WHERE {_NOT_MIGRATED} LIMIT 1").fetchall():
-        return
-    ledger.db.create_function("migrated_key", 1, _migrated_key)
-    ledger.execute("BEGIN IMMEDIATE")
-    ledger.execute("INSERT OR IGNORE INTO done VALUES (?, 0, 0)", _VACUUM_IS_DUE)
-    ledger.execute(
-        "UPDATE OR REPLACE done SET event_id = migrated_key(event_id)"
-        f" WHERE {_NOT_MIGRATED} AND event_id != ?",
-        _VACUUM_IS_DUE,
-    )
-    _keep_rowids(ledger)
-    ledger.execute("COMMIT /* migration */")  # A handler's COMMIT must not reuse it.
-    ledger.execute("VACUUM")  # The old keys are still in the unused parts of the file's pages.
-    [(is_blocked, *_)] = ledger.execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchall()
-    if not is_blocked:  # While another program reads the old pages, they cannot be overwritten.
-        ledger.execute("DELETE FROM done WHERE event_id = ?", _VACUUM_IS_DUE)
-
-
-def _keep_rowids(ledger: StateFile) -> None:
-    """Give an empty index to each table that has no key and no index.
-
-    VACUUM renumbers the rows of such a table, and a handler may use those numbers. The index stays,
-    because another process may be about to run its own VACUUM."""
-    for [table] in ledger.execute(_TABLES_WITHOUT_KEY).fetchall():
-        name = table.replace('"', '""')
-        ledger.execute(f'CREATE INDEX "kit_rowids_of_{name}" ON "{name}" (0 + 0) WHERE 0')
-
-
-def _migrated_key(key: str) -> str:
-    _, user_id, rest = key.split("\n", 2)
-    email, scope = rest.split("\t", 1)
-    return key_of(user_id, email, scope)

@@ -53,6 +53,10 @@ SPLIT = {
         "ecomarket/formats/user_input.py",
         "ecomarket/formats/ids.py",
     ),
+    "ecomarket/state/people.py": (
+        "ecomarket/state/people.py",
+        "ecomarket/state/people_migration.py",
+    ),
     "ecomarket/mail/__init__.py": (
         "ecomarket/mail/_errors.py",
         "ecomarket/mail/__init__.py",
