@@ -67,18 +67,15 @@ def test_classic_queues_keep_level_2_and_quorum_queues_both_levels_after_a_crash
             assert running.end() == 0
             sent[kind, level] = ids(running, "confirmed" if level == 3 else "sent")
     for queue in CONSUMERS.values():
-        kits["classic"].wait_for_depth(queue, 51)
-    # 3.10 may lose events in a quorum queue even without a crash (docs/facts.md, broker 25).
-    arrived = {queue: kits["quorum"].depth(queue) for queue in CONSUMERS.values()}
+        for kit in kits.values():
+            kit.wait_for_depth(queue, 51)
     own_kit.node.kill()
     own_kit.node.start()
     for queue in CONSUMERS.values():
-        kits["quorum"].wait_for_depth(queue, arrived[queue])
+        kits["quorum"].wait_for_depth(queue, 51)
         assert queued(kits["classic"], queue) == sorted(sent["classic", 2] | sent["classic", 3])
-        kept = set(queued(kits["quorum"], queue))
         level_1, level_2, level_3 = (sent["quorum", level] for level in (1, 2, 3))
-        assert len(kept) == arrived[queue] and kept <= level_1 | level_2 | level_3
-        assert kept & level_1 and kept & level_2 and kept >= level_3
+        assert queued(kits["quorum"], queue) == sorted(level_1 | level_2 | level_3)
 
 
 def test_a_frozen_broker_blocks_no_shutdown(own_kit):

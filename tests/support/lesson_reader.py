@@ -3,7 +3,6 @@
 import re
 import shlex
 
-from tests.support import repetitions
 from tests.support.browser import PROJECTOR, SCREENS, check_layout, expect
 from tests.support.waiting import wait_until
 from tools.lessons import parser
@@ -141,16 +140,6 @@ class Reader:
             assert self.terminal.interrupt() == 0
         else:
             self.press_task_button(before["button"])
-            # A quorum queue of 3.10 may lose what has no confirm (docs/facts.md, broker 25). The
-            # panel then offers the same button again.
-            may_be_lost = "quorum" in self.text() and "Publicar" in before["button"]
-            if (
-                may_be_lost
-                and not self.has_left(before)
-                and "3.10." in self.kit.node.ctl("version")
-            ):
-                repetitions.note("RabbitMQ 3.10 may have lost events without a confirm")
-                self.press_task_button(before["button"])
         wait_until(lambda: self.has_left(before), f"the end of {before}", self.text, timeout=WAIT_S)
         return True
 

@@ -708,10 +708,7 @@ def test_a_publisher_finishes_its_work_behind_a_closed_pipe(kit, level):
     kit.declare()
     flags = "--level", level, *USER, "--count", "5", "--rate", "15"
     assert behind_head(kit, PUBLISHER, *flags) == 0
-    if level == "3":
-        kit.wait_for_depth("email_queue", 5)
-    else:  # the last ones may be lost (docs/facts.md, broker 25)
-        wait_until(lambda: kit.depth("email_queue") > 1, "events after the first line")
+    kit.wait_for_depth("email_queue", 5)
 
 
 @pytest.mark.slow
