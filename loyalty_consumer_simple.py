@@ -12,6 +12,7 @@ from terminal import cli, console
 from common import PermanentError, exchange
 from ecomarket import EXCHANGE, EXCHANGE_TYPE
 from ecomarket.consumer import Consumer
+from ecomarket.events import is_same_name
 
 QUEUE = "loyalty_queue"
 WELCOME_POINTS = 100
@@ -25,7 +26,15 @@ CREATE TABLE IF NOT EXISTS accounts
 def open_account(event, db):
     """The work. It is committed with the note that the event is done, so an
     event that arrives twice adds its points once (and two different events of
-    a user add twice)."""
+    a user add twice). Points never go into another person's account."""
+    account = db.execute("SELECT nombre FROM accounts WHERE user_id = ?",
+                         [event.user_id]).fetchone()
+    if account and not is_same_name(account[0], event.nombre):
+        raise PermanentError(
+            f"el user_id {event.user_id} ya tiene una cuenta con otro nombre."
+            " ¿Es la misma persona? Entonces descártalo. Si es otra, por"
+            " ejemplo porque el servicio numera otra vez desde 1, publícalo"
+            " con un user_id propio, como un UUID")
     db.execute("INSERT INTO accounts VALUES (?, ?, ?) ON CONFLICT (user_id)"
                " DO UPDATE SET points = points + excluded.points",
                (event.user_id, event.nombre, WELCOME_POINTS))

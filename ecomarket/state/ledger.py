@@ -7,9 +7,8 @@ A row has the event's key, the time, and in `person` a checksum of what the even
 (checksums.py). The key is Event.key, followed by the ledger's scope if it has one. A key that is a
 UUID takes 16 bytes.
 
-Each sign-up takes a second row, whose key stands for its person (people.py). That row stops a flat
-sign-up that lacks its event_type or its event_id, because it may be any event about its user, or
-the same one under a new message_id.
+Each sign-up takes a second row, whose key stands for its person. By those rows, people.py decides
+whether another sign-up of the same user_id counts.
 
 A row that was stored before format 10 has no person, so its event is done whoever it is about.
 The fraction of its done_at says for whom else it is done:
@@ -33,7 +32,8 @@ from common.ledger.sqlite import SQLiteLedger
 from ecomarket.database import StateError, StateFile, unusable_file_error
 from ecomarket.events import Event
 from ecomarket.formats.fields import USER_CREATED, UUID, as_uuid, canonical_type, shown
-from ecomarket.state import checksums, people, people_migration
+from ecomarket.state import checksums, people_migration
+from ecomarket.state.people import SignUp, Verdict
 from ecomarket.state.sqlite_uri import sqlite_uri
 
 TABLE = """CREATE TABLE IF NOT EXISTS done (
@@ -43,6 +43,10 @@ _LOCK_TIMEOUT_S = 0.5  # for forget_start_at_exit()
 
 class ReusedId(PermanentError):
     """An event has the id of one that is done, but another person, type or data."""
+
+
+class ReusedUserId(PermanentError):
+    """A sign-up has the user_id of one with another address, and one of the two is incomplete."""
 
 
 class Ledger(StateFile, SQLiteLedger):
@@ -84,17 +88,32 @@ class Ledger(StateFile, SQLiteLedger):
         )
 
     def note(self, event: Event) -> bool:
-        """Raises ReusedId."""
-        if self._is_stopped_by_person(event):
+        """Raises ReusedId or ReusedUserId."""
+        if not _is_sign_up(event):
+            return self._note_id(event, checksums.of_data(event))
+        sign_up = SignUp(self, event, self.scope)
+        verdict = sign_up.verdict()
+        if verdict is Verdict.DUPLICATE and not event.is_complete:
+            return False  # Its id may be derived from its user's, and its name may differ.
+        if not self._note_id(event, checksums.of_person(event)):
             return False
+        if verdict is Verdict.OTHER_ADDRESS:
+            raise ReusedUserId(
+                f"el user_id {shown(event.user_id)} ya se registró con otro correo, y a una de las"
+                " dos altas le falta event_type o event_id. ¿Es la misma persona? Entonces"
+                " descártalo. Si es otra, por ejemplo porque el servicio numera otra vez desde 1,"
+                " publícalo con un user_id propio, como un UUID"
+            )
+        sign_up.note()
+        return verdict is Verdict.COUNTS
+
+    def _note_id(self, event: Event, checksum: int) -> bool:
+        """Add the event's own row, or return False if it is done. Raises ReusedId."""
         key = _row_key(event, self.scope)
         if isinstance(key, str) and self._is_done_under_another_key(event):
             return False
-        is_sign_up = canonical_type(event.type) == USER_CREATED
-        checksum = checksums.of_person(event) if is_sign_up else checksums.of_data(event)
-        if self._add_row(key, checksum):
-            if is_sign_up:
-                self._add_row(self._person_key(event), checksum)
+        insert = "INSERT OR IGNORE INTO done VALUES (?, ?, ?)"
+        if self.execute(insert, key, int(time.time()), checksum).rowcount:
             return True
         [stored] = self.execute("SELECT person FROM done WHERE event_id = ?", key).fetchone()
         # A row of format 10 has the checksum of the person, whatever the type of its event.
@@ -108,23 +127,9 @@ class Ledger(StateFile, SQLiteLedger):
 
     def knows(self, event: Event) -> bool:
         """Return whether once() would not call the handler for this event."""
-        return (
-            self._has_row(_row_key(event, self.scope))
-            or self._is_stopped_by_person(event)
-            or self._is_done_under_another_key(event)
-        )
-
-    def _is_stopped_by_person(self, event: Event) -> bool:
-        """Return whether the event is an incomplete sign-up of somebody who has signed up."""
-        return not event.is_complete and self._has_row(self._person_key(event))
-
-    def _person_key(self, event: Event) -> str:
-        return people.key_of(event.user_id, event.email, self.scope)
-
-    def _add_row(self, key: bytearray | str, checksum: int) -> bool:
-        """Return False, and add nothing, if a row has this key already."""
-        insert = "INSERT OR IGNORE INTO done VALUES (?, ?, ?)"
-        return self.execute(insert, key, int(time.time()), checksum).rowcount == 1
+        if _is_sign_up(event) and SignUp(self, event, self.scope).verdict() is not Verdict.COUNTS:
+            return True
+        return self._has_row(_row_key(event, self.scope)) or self._is_done_under_another_key(event)
 
     def _has_row(self, key: bytearray | str) -> bool:
         return bool(self.execute("SELECT 1 FROM done WHERE event_id = ?", key).fetchone())
@@ -149,6 +154,10 @@ class Ledger(StateFile, SQLiteLedger):
             uri = sqlite_uri(self.path, "mode=rw")
             with closing(sqlite3.connect(uri, timeout=_LOCK_TIMEOUT_S, uri=True)) as db, db:
                 db.execute(crash_loop.FORGET_SQL, [key])
+
+
+def _is_sign_up(event: Event) -> bool:
+    return canonical_type(event.type) == USER_CREATED
 
 
 def _row_key(event: Event, scope: str) -> bytearray | str:

@@ -1,16 +1,77 @@
-"""The key under which a ledger notes that a person has signed up.
+"""The rows in which a ledger notes who has signed up.
 
-The key has the user's id, a digest of the address, and the ledger's scope. The id comes first, so
-that the rows of one batch are neighbours in the file. The address itself is not stored, because no
-row is ever deleted. The name is left out, because a later event about the user may lack it.
+Two sign-ups of one user_id both count only if both are complete: an incomplete one may be any event
+about its user, or the same one under a new message_id.
+
+A row's key has the user's id, a digest of the address, and the ledger's scope. The id comes first,
+so that the rows of one user, and those of one batch, are neighbours in the file. The address itself
+is not stored, because no row is ever deleted. The name is left out, because a later event about the
+user may lack it. The column `person` is NULL while the person has only an incomplete sign-up.
 """
 
+import re
+import time
+from enum import Enum, auto
 from hashlib import blake2b
 
+from ecomarket.database import StateFile
+from ecomarket.events import Event
+
 _DIGEST_BYTES = 8
+_ADDRESS = re.compile(r"[^@]+@[^.]+\..+")  # Unlike fields.EMAIL, this allows accents.
+_OWN_ROW = "SELECT person FROM done WHERE event_id IN (?, ?)"
+# One row is enough: beside an incomplete sign-up, a user gets no row for another address.
+_ANY_ROW_OF_USER = f"""SELECT person FROM done
+    WHERE event_id BETWEEN ?1 || char(9) AND ?1 || char(10)
+    AND substr(event_id, length(?1) + {2 * _DIGEST_BYTES + 3}) = ?2 LIMIT 1"""
+
+
+class Verdict(Enum):
+    """What the earlier sign-ups of its user_id make of a sign-up."""
+
+    COUNTS = auto()
+    DUPLICATE = auto()
+    OTHER_ADDRESS = auto()  # It may be a change of address, or another person.
+
+
+class SignUp:
+    """A sign-up, and its person's row in one scope of a ledger."""
+
+    def __init__(self, ledger: StateFile, event: Event, scope: str) -> None:
+        self._ledger = ledger
+        self._event = event
+        self._scope = scope
+        self._key = key_of(event.user_id, event.email, scope)
+
+    def verdict(self) -> Verdict:
+        user_id = self._event.user_id
+        stored_key = self._key
+        if "@" in user_id:  # Format 12 has left such an id out of the key, whatever its form.
+            stored_key = _key("", user_id, self._event.email, self._scope)
+        refusal = Verdict.DUPLICATE
+        earlier = self._ledger.execute(_OWN_ROW, self._key, stored_key).fetchone()
+        if not earlier and user_id:
+            refusal = Verdict.OTHER_ADDRESS
+            user = f"\n\n{user_id}"
+            earlier = self._ledger.execute(_ANY_ROW_OF_USER, user, self._scope).fetchone()
+        if not earlier or (self._event.is_complete and earlier[0] is not None):
+            return Verdict.COUNTS
+        return refusal
+
+    def note(self) -> None:
+        """Write the person's row. A complete sign-up takes the place of an incomplete one, so the
+        number of effects does not depend on the order of a person's events."""
+        person = 1 if self._event.is_complete else None
+        replace = "INSERT OR REPLACE INTO done VALUES (?, ?, ?)"
+        self._ledger.execute(replace, self._key, int(time.time()), person)
 
 
 def key_of(user_id: str, email: str, scope: str) -> str:
+    if _ADDRESS.fullmatch(user_id):  # Such an id names its person alone, and must not be stored.
+        return _key("", user_id.lower(), user_id, scope)
+    return _key(user_id, user_id, email, scope)
+
+
+def _key(front: str, user_id: str, email: str, scope: str) -> str:
     digest = blake2b(f"{user_id}\n{email.lower()}".encode(), digest_size=_DIGEST_BYTES)
-    front = "" if "@" in user_id else user_id  # Some publishers use the address as the id.
     return f"\n\n{front}\t{digest.hexdigest()}\t{scope}"

@@ -11,6 +11,7 @@ import pytest
 
 from ecomarket import events
 from ecomarket.consuming import copied_scripts
+from ecomarket.database import StateError
 from ecomarket.state import ledger as ledgers
 from ecomarket.state.ledger import Ledger
 from tests.support.paths import ROOT
@@ -106,3 +107,44 @@ def test_a_report_migrates_nothing_and_a_migrated_file_is_not_written_again(stat
         Ledger(state, "analytics", for_report=for_report).db.close()
         assert (state / "analytics.db").read_bytes() == before
         Ledger(state, "analytics").db.close()
+
+
+def test_a_person_of_format_11_had_an_incomplete_sign_up_so_the_complete_one_is_a_duplicate(state):
+    ledger = Ledger(state, "analytics")
+    with closing(ledger.db):
+        complete = events.user_created("Ana", "ana2@eco.example", user_id=2)
+        assert ledger.once(complete, lambda *_: "contado") is None
+
+
+def test_a_ledger_that_cannot_be_rewritten_says_so_once_works_and_is_rewritten_later(state, capsys):
+    class WithoutRoom(Ledger):
+        def execute(self, sql, *values):
+            if sql == "VACUUM":  # SQLite then finds the database full, as on a small disk.
+                sql = "INSERT INTO visits SELECT NULL FROM done, done AS other"
+                self.db.execute("PRAGMA max_page_count = 1")
+            try:
+                return super().execute(sql, *values)
+            finally:
+                self.db.execute("PRAGMA max_page_count = 1000000")
+
+    ledger = WithoutRoom(state, "analytics")
+    with closing(ledger.db):
+        [line] = capsys.readouterr().err.splitlines()
+        assert "disk is full" in line and "carpeta temporal" in line
+        assert ledger.once(later_event(2), lambda *_: "contado") is None
+        assert ledger.once(later_event(PEOPLE), lambda *_: "contado") == "contado"
+        ledger.rollback()
+    assert_is_migrated_at_the_next_start(state)
+    assert not capsys.readouterr().err
+
+
+def test_a_ledger_whose_rewrite_finds_it_damaged_does_not_start(state):
+    file = state / "analytics.db"
+    with closing(sqlite3.connect(file)) as db:
+        [[page]] = db.execute("SELECT rootpage FROM sqlite_master WHERE name = 'visits'")
+        [[size]] = db.execute("PRAGMA page_size")
+    with file.open("r+b") as damaged:
+        damaged.seek((page - 1) * size)
+        damaged.write(b"x" * size)
+    with pytest.raises(StateError, match="está dañado"):
+        Ledger(state, "analytics")

@@ -79,6 +79,7 @@ class Harness:
         self.sandbox = sandbox
         self.effects = effects
         self.rng = random.Random(seed)
+        self._names: dict[str, str] = {}  # by user
         self.verbose = False
         self.time_limit_s = float("inf")  # no wait goes on beyond this time of the run
         self.on_poll: Callable[[], None] = lambda: None  # may raise to end the scenario
@@ -301,7 +302,7 @@ class Harness:
             str(uuid.UUID(int=self.rng.getrandbits(128), version=4)) for _ in range(2)
         )
         user = user or fresh
-        name = self.rng.choice(USER_NAMES)
+        name = self._names.setdefault(user, self.rng.choice(USER_NAMES))  # A user keeps one name.
         body = events.encode(
             events.Event(
                 event_id,

@@ -36,6 +36,7 @@ SELF_EXPLANATORY_ERRORS = {
     "MalformedEvent",
     "CrashLoop",
     "ReusedId",
+    "ReusedUserId",
     "delivery_limit",
 }
 
