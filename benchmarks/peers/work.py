@@ -5,8 +5,8 @@
     with_pika.py publish URL COUNT BODY                            the same without any work: a file
     with_pika.py consume URL COUNT each|multiple                   again and again, or only acks
 
-The work is the kit's own: its event, its handlers and its tables, in SQLite with WAL and
-synchronous=FULL. What the kit does beside it, a peer need not: no retry, no dead letter, no
+The work is the kit's own: its event, its ledger's rows, its handlers and its tables, in SQLite with
+WAL and synchronous=FULL. What the kit does beside it, a peer need not: no retry, no dead letter, no
 reconnect, no savepoint, no line printed. It prints the seconds from just before it connects.
 """
 
@@ -15,7 +15,6 @@ import time
 from collections.abc import Callable, Iterator
 from itertools import batched
 from pathlib import Path
-from uuid import UUID
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[2]))
 
@@ -26,7 +25,7 @@ from terminal import config
 from common.exchange import work_arguments
 from ecomarket.database import open_database
 from ecomarket.events import decode, encode, user_created
-from ecomarket.state import ledger
+from ecomarket.state.ledger import Ledger
 
 # The same values as in the kit
 PREFETCH = 200
@@ -37,7 +36,7 @@ HANDLERS = {
     "analytics": analytics.count,
     "email": lambda event, db: email.record_email("", event, db),
 }
-TABLES = ledger.TABLE + loyalty.TABLES + analytics.TABLES + email.TABLES
+TABLES = loyalty.TABLES + analytics.TABLES + email.TABLES
 QUEUE_ARGUMENTS = work_arguments(config.load())
 IDLE_S = 0.05  # a batch that does not fill is committed after this time without an event
 
@@ -68,18 +67,17 @@ class Effects(Acks):
 
     def __init__(self, count: int, batch: int, folder: str, consumer: str):
         self.handler = HANDLERS[consumer]
-        self.db = open_database(Path(folder, f"{consumer}.db"), TABLES)
-        [done] = self.db.execute("SELECT count(*) FROM done").fetchone()
+        self.ledger = Ledger(Path(folder), consumer, TABLES)
+        self.db = self.ledger.db
+        # The key of an event's row is a UUID in bytes, and that of a person's row is a text.
+        [[done]] = self.db.execute("SELECT count(*) FROM done WHERE typeof(event_id) = 'blob'")
         super().__init__(count - done, batch, consumer)
 
     def do(self, body: bytes) -> None:
         event = decode(body)
         if not self.pending:
             self.db.execute("BEGIN IMMEDIATE")
-        if self.db.execute(
-            "INSERT OR IGNORE INTO done (event_id, done_at) VALUES (?, ?)",
-            (UUID(event.id).bytes, int(time.time())),
-        ).rowcount:
+        if self.ledger.note(event):
             self.handler(event, self.db)
             self.left -= 1
         self.pending += 1
