@@ -15,6 +15,7 @@ import pytest
 from tests.support import accounts, hostile_messages
 from tests.support.fault_proxy import Proxy
 from tests.support.kit import Kit
+from tests.support.names import queues_of
 from tests.support.pages import blocks, read
 from tests.support.paths import ROOT, write_module
 from tests.support.running import Running
@@ -30,6 +31,7 @@ CONSUMERS = {
 }
 DLQ = "dead_letter_queue"
 EMAIL = CONSUMERS["email_queue"]
+READER = "dead_letter_consumer.py"
 SETUP = "setup_queues.py"
 FAIL = "simulate_fail_publisher.py"
 PASSWORD = "s3creta"
@@ -75,10 +77,10 @@ class Project:
         assert running.end() == 0, running.text()
         return running.text()
 
-    def last_words(self, command: str) -> str:
+    def last_words(self, command: str, code: int = 1) -> str:
         """Return the one sentence with which the script fails."""
         running = self.start(command)
-        assert running.end() == 1, running.text()
+        assert running.end() == code, running.text()
         [sentence] = running.err
         assert PASSWORD not in running.text()
         return sentence
@@ -165,11 +167,12 @@ def test_three_failing_events_pass_each_retry_queue_and_end_as_nine_dead_letters
     for queue, consumer in consumers.items():
         for attempt, target in enumerate([*(f"{queue}.retry.{s}s" for s in (5, 30, 120)), DLQ], 1):
             assert len(consumer.wait_for(f"intento {attempt} y va a {target}:", 3)) == 3
-    reader = project.listen("dead_letter_consumer.py")
+    reader = project.listen(READER)
     for queue in CONSUMERS:
         assert len(reader.wait_for(f"mensaje fallido de {queue}", 3)) == 3
     reader.wait_for("prueba3@eco.example", 3)
-    assert kit.depth(DLQ) == 0
+    reader.interrupt()
+    kit.wait_for_depth(DLQ, 9)
 
 
 def test_the_retry_queues_hold_an_event_for_5_30_and_120_seconds(project, kit):
@@ -192,6 +195,42 @@ def test_a_retry_returns_only_to_the_consumer_that_failed(project, kit):
     project.run(FAIL)
     kit.wait_for_depth(DLQ, 1)
     assert kit.depth("loyalty_queue") == kit.depth("analytics_queue") == 1
+
+
+# ---------------------------------------------------------------- the reader
+
+
+def test_the_reader_shows_every_dead_letter_and_leaves_it_however_it_ends(project, kit):
+    bodies = [b"%d" % number for number in range(2100)]  # A quorum queue would stop at 2,000.
+    with kit.channel() as channel:
+        channel.queue_declare(DLQ, durable=True)
+    with pika.Connection(pika.URLParameters(kit.url)) as connection:
+        channel = connection.channel()
+        for body in bodies:
+            channel.basic_publish("", DLQ, body)
+        kit.wait_for_depth(DLQ, len(bodies))
+    for stop in Running.interrupt, lambda reader: reader.process.kill():
+        reader = project.listen(READER)
+        shown = reader.wait_for("cuerpo:", len(bodies))
+        assert shown == [f"  cuerpo: {body}" for body in bodies]
+        stop(reader)
+        kit.wait_for_depth(DLQ, len(bodies))
+
+
+def test_no_delivery_limit_deletes_a_dead_letter_where_queues_are_quorum_by_default(project, kit):
+    kit.node.management.request("PUT", f"vhosts/{kit.vhost}", {"default_queue_type": "quorum"})
+    project.run(SETUP)
+    kit.publish(b"fallido", queue=DLQ)
+    for _ in range(25):  # RabbitMQ 4's default limit is 20.
+        with kit.channel() as channel:
+            wait_until(lambda: channel.basic_get(DLQ)[0], "the dead letter")
+    kit.wait_for_depth(DLQ, 1)
+
+
+@pytest.mark.parametrize("command", [f"{READER} --summary", f"{SETUP} --reset --force"])
+def test_a_flag_of_the_kit_is_refused_before_anything_is_declared(project, kit, command):
+    assert "no tiene opciones" in project.last_words(command, code=2)
+    assert not queues_of(kit.with_api())
 
 
 # ---------------------------------------------------------------- confirms
@@ -253,7 +292,7 @@ def test_a_restart_of_the_broker_loses_only_level_1_and_the_consumers_go_on(own_
     project = Project(own_kit, folder)
     project.change("rabbit.py", "(5, 30, 120)", "(5,)")
     project.run(SETUP)
-    email, reader = project.listen(EMAIL), project.listen("dead_letter_consumer.py")
+    email, reader = project.listen(EMAIL), project.listen(READER)
     project.run(publisher(1, "Uno"))
     project.run(publisher(2, "Dos"))
     project.run(FAIL)
@@ -375,6 +414,7 @@ def test_the_page_leads_from_the_kits_queues_to_these_and_back(project, kit):
     project.run(publisher(3))
     assert [len(kit.messages(queue)) for queue in CONSUMERS] == [1, 1, 1]
 
+    kit.publish(b"fallido", queue=DLQ)  # The page's commands leave dead letters.
     assert kit.call(SETUP).returncode == 78
     follow(back)
     kit.call_ok(SETUP, "--check")
