@@ -370,6 +370,44 @@ def test_an_exchange_of_another_type_ends_a_script_with_the_brokers_reason(proje
     assert "received 'fanout' but current is 'topic'" in project.last_words(command)
 
 
+@pytest.mark.parametrize(
+    "mistake, error",
+    [
+        ("int(body)", "ValueError"),
+        ("open('registros/fallidos.txt')", "FileNotFoundError"),
+        ("raise TimeoutError", "TimeoutError"),
+        ("channel.basic_publish('', 'x' * 300, body)", "pika.exceptions.ShortStringTooLong"),
+    ],
+)
+def test_python_shows_a_students_own_error_and_the_message_stays(project, kit, mistake, error):
+    project.change(READER, "headers = properties.headers or {}", mistake)
+    reader = project.listen(READER)
+    kit.publish(b"fallido", queue=DLQ)
+    reader.wait_for(mistake)
+    assert reader.end() == 1
+    assert reader.err[-1].startswith(error)
+    kit.wait_for_depth(DLQ, 1)
+
+
+def test_a_call_that_the_broker_does_not_answer_in_time_is_no_error_of_the_student(project, kit):
+    with kit.channel() as channel:
+        channel.queue_declare(DLQ, durable=True)
+    kit.publish(b"fallido", queue=DLQ)
+    impatient = "while True: channel.queue_declare(method.routing_key, passive=True, timeout=0)"
+    project.change(READER, "headers = properties.headers or {}", impatient)
+    project.start(READER).wait_for("No hay conexión con el broker: otro intento")
+    kit.wait_for_depth(DLQ, 1)
+
+
+def test_a_consumer_quotes_a_reply_that_may_pass_and_goes_on_when_it_has(project, kit):
+    project.change("rabbit.py", "queue_bind(queue, EXCHANGE)", "queue_bind(queue, 'pedidos')")
+    consumer = project.start(EMAIL)
+    consumer.wait_for("NOT_FOUND - no exchange 'pedidos'")
+    with kit.channel() as channel:
+        channel.exchange_declare("pedidos", "fanout")
+    wait_until(lambda: kit.consumers("email_queue"), "the consumer")
+
+
 def test_an_address_that_cannot_be_read_is_not_shown(project):
     unreadable = project.at(f"amqp://guest:{PASSWORD}/1@127.0.0.1")
     assert unreadable.last_words(EMAIL).startswith("RABBITMQ_URL no es válida")
