@@ -20,6 +20,7 @@ from tests.support.pages import blocks, read
 from tests.support.paths import ROOT, write_module
 from tests.support.running import Running
 from tests.support.waiting import wait_until
+from tools.system import dotenv_file
 from tools.wire.proxy import AmqpProxy
 
 pytestmark = pytest.mark.slow  # each script is a process
@@ -35,6 +36,22 @@ READER = "dead_letter_consumer.py"
 SETUP = "setup_queues.py"
 FAIL = "simulate_fail_publisher.py"
 PASSWORD = "s3creta"
+# IDLE and Jupyter replace stdout, and outlive an interruption. Jupyter also has flags of its own.
+KERNEL = """
+import io, pathlib, sys, time
+
+class Console(io.TextIOBase):
+    def write(self, text):
+        return sys.__stdout__.write(text)
+
+sys.stdout = Console()
+del __file__
+try:
+    exec(pathlib.Path(sys.argv[-1]).read_text("utf-8"))
+except KeyboardInterrupt:
+    print("the kernel goes on")
+    time.sleep(600)
+"""
 
 
 def publisher(level: int, name: str = "Juan") -> str:
@@ -118,7 +135,7 @@ def gate(kit):
         yield proxy
 
 
-def test_the_scripts_import_only_pika_the_standard_library_and_each_other():
+def test_the_scripts_import_only_pika_dotenv_the_standard_library_and_each_other():
     files = list(FOLDER.glob("*.py"))
     imported = set()
     for file in files:
@@ -127,7 +144,8 @@ def test_the_scripts_import_only_pika_the_standard_library_and_each_other():
                 imported |= {alias.name.partition(".")[0] for alias in node.names}
             elif isinstance(node, ast.ImportFrom):
                 imported.add(node.module.partition(".")[0])
-    assert imported - sys.stdlib_module_names - {file.stem for file in files} == {"pika"}
+    own = {file.stem for file in files}
+    assert imported - sys.stdlib_module_names - own == {"pika", "dotenv"}
 
 
 # ---------------------------------------------------------------- the two demos
@@ -427,6 +445,57 @@ def test_ctrl_c_ends_a_script_without_a_traceback(project, kit, gate):
     for running in (*waiting, project.listen(EMAIL)):
         running.interrupt()
         assert running.err == []
+
+
+# ---------------------------------------------------------------- where it runs
+
+
+@pytest.mark.parametrize("place", ["its folder", "the kit's folder", "a copy with its own .env"])
+def test_the_queues_are_made_at_the_broker_of_dotenv(project, kit, gate, tmp_path, place):
+    project.change("rabbit.py", "127.0.0.1:5672", f"127.0.0.1:{gate.port}")  # not a real broker's
+    home = project.folder if place == "a copy with its own .env" else tmp_path
+    dotenv_file.write(home / ".env", {"RABBITMQ_URL": kit.url})
+    environment = kit.environment()
+    del environment["RABBITMQ_URL"]
+    cwd = project.folder if place == "its folder" else tmp_path
+    running = Running([sys.executable, str(project.folder / SETUP)], environment, cwd)
+    kit.started.append(running)
+    assert running.end() == 0, running.text()
+    assert {*CONSUMERS, DLQ} <= set(queues_of(kit.with_api()))
+
+
+def test_the_environment_takes_precedence_over_dotenv(project, kit):
+    (project.folder / ".env").write_text(f"RABBITMQ_URL={kit.url}-no\n")
+    project.run(SETUP)
+    assert DLQ in queues_of(kit.with_api())
+
+
+def test_a_dotenv_in_another_encoding_gets_one_sentence(project):
+    (project.folder / ".env").write_text(f"RABBITMQ_PASSWORD={PASSWORD}\n", "utf-16")
+    assert project.last_words(SETUP).startswith("No se puede leer .env")
+
+
+@pytest.mark.parametrize(
+    "change",
+    [
+        "import pika; pika.__version__ = '1.3.2'; del pika.Connection",
+        "import pika; pika.__version__ = '1.5.1'",
+        "import sys; sys.modules['dotenv'] = None",
+    ],
+)
+def test_an_old_pika_or_a_missing_package_gets_one_sentence(project, change):
+    project.change(SETUP, "import rabbit", f"{change}; import rabbit")
+    assert "pika 1.5.2 o posterior y python-dotenv" in project.last_words(SETUP)
+
+
+def test_in_a_notebooks_cell_the_reader_runs_and_its_interruption_spares_the_kernel(project, kit):
+    write_module(project.folder / "kernel.py", KERNEL)
+    kernel = project.listen(f"kernel.py -f {READER}")
+    kit.publish(b"fallido", queue=DLQ)
+    kernel.wait_for("b'fallido'")
+    kernel.ctrl_c()
+    kernel.wait_for("the kernel goes on")
+    kit.wait_for_depth(DLQ, 1)
 
 
 # ---------------------------------------------------------------- the page
