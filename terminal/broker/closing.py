@@ -20,8 +20,8 @@ _BROKERS_WAIT_S = 0.2  # It is 0.25 s, but the clock of Windows is coarse.
 def wait_for_queues(channel: Channel, queues: Iterable[str]) -> None:
     """Return when the channel has passed on its messages, and each queue has answered after that.
 
-    A queue is skipped if it is missing or forbidden, or stays busy for INACTIVITY_TIMEOUT_S. None is
-    created. Raises one of LOST."""
+    A queue is skipped if it is missing or forbidden, or stays busy for INACTIVITY_TIMEOUT_S.
+    None is created. Raises one of LOST."""
     connection: Connection = channel.connection  # type: ignore[attr-defined]
     try:
         channel.basic_qos()  # It changes nothing, and its answer waits behind the messages.
