@@ -5,14 +5,15 @@ import socket
 import ssl
 import threading
 from contextlib import suppress
-from functools import cache
+from functools import cache, partial
 from urllib.parse import urlsplit
 
 from terminal import console
 from common.errors import PermanentError
+from common.plumbing.waiting import in_background
 from ecomarket.database import NO_DATA_LOST
 from ecomarket.mail._account import SmtpCredentials
-from ecomarket.mail._client import Smtp, keep_host, watch
+from ecomarket.mail._client import Smtp, announce_long_wait, keep_host
 from ecomarket.mail._errors import MailRefused
 from ecomarket.mail._failures import SmtpFailures, SmtpStep, reply_as_single_line
 from terminal.config import SMTP_PORTS, ConfigError, dotenv, parse_ca_file, split_sender
@@ -34,7 +35,7 @@ class SmtpSession:
 
     def send(self, recipient: str, message: bytes) -> None:
         finished = threading.Event()
-        threading.Thread(target=watch, args=(self._server, finished), daemon=True).start()
+        in_background(partial(announce_long_wait, self._server, finished))
         try:
             self._connect()
             self._send_ehlo_or_helo()
@@ -58,6 +59,7 @@ class SmtpSession:
         """Connect and read the greeting. SMTP.connect() would not tell which of them has failed."""
         port = self._url.port or SMTP_PORTS[self._url.scheme]
         self._server.sock = socket.create_connection((self._host, port), self._server.timeout)
+        self._server.start_deadline()
         self._server.local_hostname = _address_literal(self._server.sock)
         if self._url.scheme == "smtps":
             self._failures.step = SmtpStep.TLS
