@@ -8,7 +8,7 @@ import sqlite3
 import threading
 import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 
 from terminal import console
@@ -21,6 +21,7 @@ from common.ledger.sqlite_errors import (
     result_code,
 )
 from ecomarket.state import row_counts
+from ecomarket.state.damage import READ_ERRORS, has_damaged_header_or_schema
 from ecomarket.state.tables import describe_column_differences, expected_and_actual_columns
 from ecomarket.state.wal import WalDatabaseFile
 from terminal.config import KitError
@@ -61,11 +62,9 @@ class StateFile(SharedFile):
         try:
             self.path.parent.mkdir(parents=True, exist_ok=True)
         except OSError as error:
-            raise StateError(
-                f"No se puede escribir en {self.path} ({console.reason(error)}): revisa"
-                f" STATE_DIR, sus permisos y el espacio libre. {NO_DATA_LOST}"
-            ) from None
-        super().open(tables)
+            raise _unwritable_error(self.path, error) from None
+        with state_errors(self.path):
+            super().open(tables)
 
     def add_missing_column(self, table: str, column: str, column_type: str) -> None:
         """Migrate a table of an earlier format. Its stored rows get NULL in the new column."""
@@ -108,6 +107,18 @@ class StateFile(SharedFile):
         time.sleep(LOCK_POLL_S / 10)
 
 
+class _ServiceFile(StateFile):
+    """A file that stays as it is, down to its journal mode, if its tables are another program's."""
+
+    def open(self, tables: str) -> None:
+        if os.path.isfile(self.path):
+            self.db = sqlite3.connect(self.path, timeout=LOCK_POLL_S)
+            with closing(self.db):
+                self.execute("SELECT count(*) FROM sqlite_master")  # It waits for a lock.
+            _require_matching_tables(self.path, tables)
+        super().open(tables)
+
+
 class Database:
     """The database of a service, which its threads use in turn. Without a folder, it is in memory.
 
@@ -128,9 +139,7 @@ class Database:
                 f" de nuevo; si no has tocado el archivo, borra {name}-mark."
             )
         with state_errors(self._path):
-            if os.path.isfile(self._path):
-                _require_matching_tables(self._path, tables)
-            open_database(self._path, tables).close()
+            _ServiceFile(self._path, tables).db.close()
             self._db = sqlite3.connect(
                 self._path, timeout=_LOCK_TIMEOUT_S, isolation_level=None, check_same_thread=False
             )
@@ -140,20 +149,25 @@ class Database:
             self._file.record_file_identity()
 
     def __enter__(self) -> Database:
-        self._checkpoint()
+        with suppress(StateError):  # The first transaction that meets the fault reports it.
+            self._checkpoint()
         threading.Thread(target=self._checkpoint_until_closed, daemon=True).start()
         return self
 
-    def __exit__(self, *_: object) -> None:
-        with self._lock:
-            is_whole = self._checkpoint(_LOCK_TIMEOUT_S)
-            if not is_whole and self._file and self._file.is_same_file_on_disk():
-                name = self._path.name
-                console.print_error(
-                    f"Lo último sigue en {name}-wal, quizá porque otro programa usa {name}: si"
-                    " haces una copia, copia los dos archivos."
-                )
-            self.close()
+    def __exit__(self, _kind: object, error: object, _traceback: object) -> None:
+        name = self._path.name
+        with self._lock, closing(self):
+            try:
+                if self._checkpoint(_LOCK_TIMEOUT_S):
+                    return
+                cause = f"Lo último sigue en {name}-wal, quizá porque otro programa usa {name}"
+            except StateError as fault:
+                if not isinstance(error, StateError):  # One sentence about the file is enough.
+                    console.print_error(str(fault))
+                if not (self._file and self._file.wal_has_commits()):
+                    return
+                cause = f"Lo último sigue en {name}-wal"
+            console.print_error(f"{cause}: si haces una copia, copia los dos archivos.")
 
     def close(self) -> None:
         with self._lock:
@@ -199,7 +213,7 @@ class Database:
 
     def count(self, table: str) -> int:
         """Return the number of rows of a table. Call it in a transaction."""
-        with self._lock:
+        with self._lock, state_errors(self._path):
             return row_counts.count_rows(self._db, table)
 
     def _require_usable_file(self) -> None:
@@ -217,20 +231,30 @@ class Database:
     def _checkpoint_until_closed(self) -> None:
         while not self._closed.wait(_CHECKPOINT_INTERVAL_S):
             if self._file and self._file.wal_has_commits():
-                self._checkpoint()
+                with suppress(StateError):  # The commits are safe in the -wal file.
+                    self._checkpoint()
 
     def _checkpoint(self, timeout_s: float = 0) -> bool:
-        """Copy the commits from the -wal file into the main file, and return whether that worked.
+        """Copy the commits from the -wal file into the main file, if it is still the opened one.
 
-        If it did not, the commits stay in the -wal file and are not lost."""
-        with self._lock, suppress(sqlite3.Error, OSError):
-            if self._file and not self._closed.is_set() and self._file.is_same_file_on_disk():
+        Return False if another program is in the way, and raise StateError for any other failure.
+        In both cases, the commits stay in the -wal file and are not lost."""
+        with self._lock:
+            if not self._file or self._closed.is_set() or not self._file.is_same_file_on_disk():
+                return True
+            try:
                 self._db.execute(f"PRAGMA busy_timeout = {timeout_s * 1000:.0f}")
                 try:
                     return self._file.checkpoint(self._db)
                 finally:
                     self._db.execute(f"PRAGMA busy_timeout = {_LOCK_TIMEOUT_S * 1000}")
-        return False
+            except OSError as error:
+                raise _unwritable_error(self._path.parent, error) from None
+            except READ_ERRORS as error:
+                fault = problem(self._path, error)
+                if is_lock_error(error) or not isinstance(fault, StateError):
+                    return False
+                raise fault from None
 
 
 def _require_matching_tables(path: Path, tables: str) -> None:
@@ -265,6 +289,12 @@ def problem(path: Path, error: BaseException) -> BaseException:
     code = result_code(error)
     if code == sqlite3.SQLITE_AUTH:  # Ledger.once() forbids commit and rollback.
         return PermanentError(_HANDLER_COMMITS)
+    if (
+        code not in _ADVICE
+        and isinstance(error, READ_ERRORS)
+        and has_damaged_header_or_schema(path)
+    ):
+        code = sqlite3.SQLITE_CORRUPT
     advice = _UNFINISHED_WRITE_ADVICE if is_unfinished_write(error) else _ADVICE.get(code)
     return unusable_file_error(path, advice) if advice else error
 
@@ -273,10 +303,17 @@ def unusable_file_error(path: Path, advice: str) -> StateError:
     return StateError(f"No se puede usar {path}: {advice} y arranca de nuevo. {NO_DATA_LOST}")
 
 
+def _unwritable_error(path: Path, error: OSError) -> StateError:
+    return StateError(
+        f"No se puede escribir en {path} ({console.reason(error)}): revisa STATE_DIR, sus permisos"
+        f" y el espacio libre. {NO_DATA_LOST}"
+    )
+
+
 @contextmanager
 def state_errors(path: Path) -> Iterator[None]:
     """Replace an SQLite error of the block with the error that problem() returns for it."""
     try:
         yield
-    except sqlite3.Error as error:
+    except READ_ERRORS as error:
         raise problem(path, error) from None

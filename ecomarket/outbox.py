@@ -4,7 +4,10 @@
 same routing key, properties and body
 (https://microservices.io/patterns/data/transactional-outbox.html)."""
 
+import math
 import sqlite3
+import sys
+import time
 import uuid
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
@@ -15,12 +18,14 @@ from typing import Any
 
 import pika
 
+from common.errors import Stopped
 from common.publishing.message import Message, OutboxEntry
 from ecomarket import EXCHANGE, routing_key
-from ecomarket.database import StateFile, state_errors
+from ecomarket.database import StateError, StateFile, state_errors
 from ecomarket.events import Event, properties, stored
 from ecomarket.formats.ids import id_of
 from terminal.config import ScriptSettings
+from terminal.exit_codes import EXIT_INTERRUPTED
 from terminal.urls import BrokerUrl, addresses_of
 
 # The envelope is all of a message but its body. A row that was stored before format 9 has none,
@@ -34,9 +39,25 @@ CREATE TABLE IF NOT EXISTS envelopes
 CREATE TRIGGER IF NOT EXISTS envelope_goes_with_its_row AFTER DELETE ON unconfirmed
     BEGIN DELETE FROM envelopes WHERE event_id = old.event_id; END;"""
 
+_WAIT_AFTER_CTRL_C_S = 1  # Another publisher ends its turn well within this time.
 _ROWS_AT_ONCE = 142  # SQLite before 3.32 takes at most 999 values in a statement.
 _ROWS = """SELECT event_id, body, exchange, routing_key, properties, mandatory, vhost,
     nullif(broker, 'settings') AS broker FROM unconfirmed LEFT JOIN envelopes USING (event_id)"""
+
+
+class _InterruptedWhileLocked(StateError):
+    """Ctrl-C has ended the wait for the lock, so the last write has not happened.
+
+    It replaces the KeyboardInterrupt, after which a publisher says that its events are stored."""
+
+    exit_code = EXIT_INTERRUPTED
+
+    def __init__(self, path: Path, unstored: int) -> None:
+        advice = f" Eventos sin anotar ni enviar: {unstored}; publícalos de nuevo." * bool(unstored)
+        super().__init__(
+            f"Interrumpido con Ctrl-C mientras otro proceso usaba {path}.{advice} Lo que ya estaba"
+            " anotado se envía con python events_publisher_levels.py --resume y los mismos ajustes."
+        )
 
 
 class _KeptMessage(Message):
@@ -64,8 +85,6 @@ class Outbox(StateFile):
         # The ids of the rows that a second message has replaced. Each may get two confirms, and the
         # later one must not remove another message.
         self._replaced_ids: set[str] = set()
-        with state_errors(self.path):
-            self.db.execute("PRAGMA busy_timeout = 10000")  # other publishers write in turn
 
     def aim_at(self, settings: ScriptSettings) -> None:
         """Say where this process publishes. messages() then leaves out the rows for elsewhere."""
@@ -79,7 +98,7 @@ class Outbox(StateFile):
         A ConfirmedChannel passes each pair with its `message`, which is then kept whole."""
         entries = list(events)
         with state_errors(self.path), self.db:  # commits, or rolls back
-            self.db.execute("BEGIN IMMEDIATE")
+            self._take_lock(unstored=len(entries))
             for ids in batched(confirmed, _ROWS_AT_ONCE, strict=False):
                 marks = ", ".join("?" * len(ids))
                 self.db.execute(f"DELETE FROM unconfirmed WHERE event_id IN ({marks})", ids)
@@ -90,6 +109,23 @@ class Outbox(StateFile):
             self.db.executemany("INSERT OR IGNORE INTO unconfirmed VALUES (?, ?)", pairs)
         if entries:  # No event may be sent unless --resume can find it.
             self._require_file()
+
+    def _take_lock(self, unstored: int) -> None:
+        """Begin a transaction. Wait for the lock as long as it takes, but briefly after Ctrl-C.
+
+        A ConfirmedChannel writes twice more while it closes, also if Ctrl-C has ended this wait."""
+        ending = sys.exception()
+        if isinstance(ending, _InterruptedWhileLocked):  # A later write would make it untrue.
+            raise ending
+        is_interrupted = isinstance(ending, KeyboardInterrupt)
+        ends_at = time.monotonic() + (_WAIT_AFTER_CTRL_C_S if is_interrupted else math.inf)
+        self.stop_wanted = lambda: time.monotonic() > ends_at
+        try:
+            self.execute("BEGIN IMMEDIATE")
+        except Stopped, KeyboardInterrupt:
+            if is_interrupted:
+                raise _InterruptedWhileLocked(self.path, unstored) from None
+            raise
 
     def _add(self, messages: Sequence[Message]) -> None:
         """Give each message a row of its own, also if another message has the same id."""
@@ -155,8 +191,7 @@ class Outbox(StateFile):
             self.db.execute("DELETE FROM unconfirmed WHERE event_id = ?", [message.outbox_id])
 
     def count(self) -> int:
-        with state_errors(self.path):
-            return self.db.execute("SELECT count(*) FROM unconfirmed").fetchone()[0]
+        return self.execute("SELECT count(*) FROM unconfirmed").fetchone()[0]
 
     def count_left_out(self) -> dict[tuple[str, str | None], int]:
         """Return how many rows messages() leaves out, by their vhost and their broker.
@@ -165,7 +200,7 @@ class Outbox(StateFile):
         query = f"SELECT vhost, broker, count(*) FROM ({_ROWS}) GROUP BY vhost, broker"
         counts = Counter[tuple[str, str | None]]()
         with state_errors(self.path):
-            for vhost, broker, count in self.db.execute(query):
+            for vhost, broker, count in self.execute(query):
                 if not self._is_for_here(vhost, broker):
                     its_broker = "" if self._is_this_broker(broker) else broker
                     counts[vhost or self.vhost or "", its_broker] += count

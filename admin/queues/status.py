@@ -13,6 +13,7 @@ from admin.queues.queue_statistics import Management
 from common import exchange
 from common.plumbing.channels import Connection
 from ecomarket import CONSUMERS
+from ecomarket.state.damage import READ_ERRORS
 from ecomarket.state.sqlite_uri import sqlite_uri
 from terminal.broker.asking import ask
 from terminal.config import ScriptSettings
@@ -132,7 +133,7 @@ def _read_recorded_retry_delays(
     for consumer in {*CONSUMERS, *(queue.removesuffix("_queue") for queue in queues)}:
         file = settings.state_dir / f"{consumer}.db"
         with (
-            suppress(sqlite3.Error),
+            suppress(*READ_ERRORS),
             # With mode=ro, SQLite would leave a -shm file behind.
             closing(sqlite3.connect(sqlite_uri(file, "mode=rw"), uri=True)) as db,
         ):

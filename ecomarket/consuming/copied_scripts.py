@@ -22,6 +22,7 @@ from common.errors import ConfigError
 from ecomarket import CONSUMERS
 from ecomarket.formats.ids import new_id
 from ecomarket.scripts import CONSUMER_SCRIPTS
+from ecomarket.state.damage import READ_ERRORS
 from ecomarket.state.ledger import Ledger
 from ecomarket.state.sqlite_uri import sqlite_uri
 from terminal.config import ROOT, TOPOLOGY_FILE
@@ -163,7 +164,7 @@ def _claimants_in(state_dir: Path) -> Iterator[_Script]:
     for file in sorted(state_dir.glob("*.db")):
         if file.stem != "users":  # The service must be the first to open its file (wal.py).
             with (
-                suppress(sqlite3.Error),  # It is no ledger.
+                suppress(*READ_ERRORS),  # It is no ledger, or a damaged one.
                 # With mode=ro, SQLite would leave a -shm file behind.
                 closing(sqlite3.connect(sqlite_uri(file, "mode=rw"), uri=True)) as db,
             ):

@@ -13,9 +13,9 @@ from typing import Any
 
 from terminal import console
 from common import OutboxSender, Settings
-from common.ledger.sqlite import LOCK_POLL_S, SharedFile
+from common.ledger.sqlite import LOCK_POLL_S
 from common.ledger.sqlite_errors import is_lock_error
-from ecomarket.database import problem, state_errors
+from ecomarket.database import StateFile, problem, state_errors
 from ecomarket.events import as_message
 from ecomarket.state.sqlite_uri import sqlite_uri
 
@@ -81,8 +81,8 @@ def _fetch_rows(path: Path, query: str) -> list[Any]:
 
 
 def _delete_events(path: Path, table: str, event_ids: list[str]) -> None:
-    file = SharedFile(path)
-    with closing(file.db):
+    file = StateFile(path)
+    with state_errors(path), closing(file.db):
         file.execute("BEGIN IMMEDIATE")  # It waits for its turn, as a second consumer does.
         file.db.executemany(f"DELETE FROM {table} WHERE event_id = ?", zip(event_ids))
         file.execute("COMMIT")

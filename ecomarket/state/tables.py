@@ -9,6 +9,7 @@ from contextlib import closing, suppress
 from pathlib import Path
 
 from terminal import console
+from ecomarket.state.damage import READ_ERRORS
 
 ColumnsByTable = dict[str, list[str]]  # by table
 
@@ -36,7 +37,7 @@ def warn_of_column_mismatch(path: Path, tables: str) -> None:
     It is not an error: the script may not use the new columns yet, or may add them itself."""
     if not os.path.isfile(path) or "attach " in tables.lower():  # A trial would write other files.
         return
-    with suppress(sqlite3.Error):  # Opening the file for the work reports it.
+    with suppress(*READ_ERRORS):  # Opening the file for the work reports it.
         if clauses := describe_column_differences(*expected_and_actual_columns(path, tables)):
             console.print_error(
                 f"Aviso: en {path.name}, {'; '.join(clauses)}. CREATE TABLE IF NOT EXISTS no cambia"

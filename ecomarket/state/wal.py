@@ -25,6 +25,7 @@ from contextlib import closing, suppress
 from pathlib import Path
 
 from common.ledger.sqlite_errors import result_code
+from ecomarket.state.damage import READ_ERRORS
 from ecomarket.state.sqlite_uri import sqlite_uri
 
 _NO_MARK = "none"  # stands for the mark of a file that has none
@@ -146,7 +147,7 @@ class WalDatabaseFile:
         """
         try:
             with suppress(sqlite3.Error), closing(self._connect("mode=ro")) as read_only:
-                with suppress(sqlite3.Error):
+                with suppress(*READ_ERRORS):
                     read_only.execute("PRAGMA schema_version")  # it counts only once it has read
                 db.close()
         finally:
@@ -196,7 +197,7 @@ class WalDatabaseFile:
             # With `immutable`, SQLite ignores the log and takes no lock.
             with closing(self._connect("mode=ro&immutable=1")) as db:
                 return _read_mark_from_table(db)
-        except sqlite3.Error as error:
+        except READ_ERRORS as error:
             # For this query, the generic SQLITE_ERROR means that the table is missing.
             has_no_mark = result_code(error) in (sqlite3.SQLITE_ERROR, sqlite3.SQLITE_NOTADB)
             return _NO_MARK if has_no_mark else None

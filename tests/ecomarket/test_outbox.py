@@ -183,10 +183,6 @@ def test_events_that_all_came_back_are_no_missing_broker():
     assert tally.exit_code() == 3
 
 
-def test_another_publisher_that_writes_is_waited_for_ten_seconds(outbox):
-    assert outbox.db.execute("PRAGMA busy_timeout").fetchone() == (10_000,)
-
-
 def test_at_a_slow_rate_an_event_is_confirmed_before_the_next_is_sent(kit):
     kit.declare()
     publisher = kit.start(PUBLISHER, *USER, "--count", "2", "--rate", "0.01", "--json")

@@ -15,6 +15,7 @@ from terminal import console
 from ecomarket import CONSUMERS
 from ecomarket.events import stored
 from ecomarket.scripts import CONSUMER_SCRIPTS
+from ecomarket.state.damage import READ_ERRORS
 from ecomarket.state.sqlite_uri import sqlite_uri
 from tools.board.validation import MAX_EVENTS
 from tools.trace.log.messages import MAX_NAME, clean_for_display
@@ -104,7 +105,7 @@ class ScriptActivityTracker:
                 oldest = db.execute(
                     "SELECT event_id, body FROM unconfirmed ORDER BY rowid LIMIT ?", [MAX_NAMES]
                 ).fetchall()
-        except sqlite3.Error:
+        except READ_ERRORS:
             return {"count": 0, "names": []}
         names = [clean_for_display(stored(*row).label, MAX_NAME) for row in oldest]
         return {"count": count, "names": names}
@@ -117,5 +118,5 @@ class ScriptActivityTracker:
             # mode=ro would leave a -shm file behind.
             with closing(sqlite3.connect(sqlite_uri(self._accounts, "mode=rw"), uri=True)) as db:
                 return int(db.execute("SELECT total(points) FROM accounts").fetchone()[0])
-        except sqlite3.Error:
+        except READ_ERRORS:
             return None

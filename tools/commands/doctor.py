@@ -206,6 +206,8 @@ def ledgers(loaded: config.ScriptSettings) -> Iterator[Finding]:
 def ledger_problem(file: Path) -> str:
     try:
         import sqlite3
+
+        from ecomarket.state.damage import READ_ERRORS, has_damaged_header_or_schema
     except ImportError:
         return ""  # sqlite() reports it
     if not file.is_file():
@@ -215,9 +217,9 @@ def ledger_problem(file: Path) -> str:
     try:
         with closing(sqlite3.connect(file)) as db:
             [verdict] = db.execute("PRAGMA quick_check(1)").fetchone()
-    except sqlite3.OperationalError as error:
-        return f"SQLite no lo abre ({error}): cierra el programa que lo use, o cambia STATE_DIR"
-    except sqlite3.DatabaseError:
+    except READ_ERRORS as error:
+        if isinstance(error, sqlite3.OperationalError) and not has_damaged_header_or_schema(file):
+            return f"SQLite no lo abre ({error}): cierra el programa que lo use, o cambia STATE_DIR"
         verdict = "damaged"
     return "" if verdict == "ok" else "está dañado: apártalo, sin borrarlo"
 
