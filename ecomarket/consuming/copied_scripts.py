@@ -7,7 +7,8 @@ neither. A copy that keeps both is another process of the same consumer.
 A ledger's table kit_scripts has a row for each script that uses it, with the scope in which that
 script's events are recorded. A script keeps its row when it renames its file or its queue. Row 1
 claims the name and its queue. It goes to the script that CONSUMERS lists for a new ledger, or else
-to the first script that runs with a durable queue.
+to the first script that runs with a durable queue. The claim ends when its file is gone or no
+longer has the name, and the next script of that name takes the row over.
 """
 
 import sqlite3
@@ -20,6 +21,7 @@ from typing import NamedTuple
 from terminal import console
 from common.errors import ConfigError
 from ecomarket import CONSUMERS
+from ecomarket.consuming.script_names import may_have_name
 from ecomarket.formats.ids import new_id
 from ecomarket.scripts import CONSUMER_SCRIPTS
 from ecomarket.state.damage import READ_ERRORS
@@ -51,8 +53,8 @@ class _Script(NamedTuple):
         return 0
 
     def is_beside(self, other: _Script) -> bool:
-        """Return whether the other script has another file, which still exists."""
-        return self.file != other.file and (ROOT / other.file).exists()
+        """Return whether the other script has another file, which still has that script's name."""
+        return self.file != other.file and may_have_name(ROOT / other.file, other.name)
 
     def place_of(self, text: str) -> str:
         line = self.line_with(text)
@@ -77,7 +79,7 @@ def admit(ledger: Ledger, name: str, queue: str, is_ephemeral: bool) -> str:
     ledger.execute(_MIGRATE)  # It takes the lock, so scripts that start together take turns.
     if name in CONSUMERS and not read_script_queues(ledger):
         _claim_name(ledger, _listed(name))
-    original = _claimant(ledger, name) or (_listed(name) if name in CONSUMERS else this)
+    original = _original_of(this, ledger)
     if this.is_beside(original) and queue != original.queue:
         raise ConfigError(
             f"{file.name} se llama {name}, como {Path(original.file).name}, y los dos escribirían"
@@ -91,6 +93,14 @@ def admit(ledger: Ledger, name: str, queue: str, is_ephemeral: bool) -> str:
     [scope] = ledger.execute(f"SELECT scope {_OF_SCRIPT}", this.file, queue).fetchone()
     ledger.execute("RELEASE kit_admission")
     return scope
+
+
+def _original_of(this: _Script, ledger: Ledger) -> _Script:
+    """Return the script whose claim to the name still holds, or else the one of CONSUMERS."""
+    claimant = _claimant(ledger, this.name)
+    if claimant and (claimant.file == this.file or this.is_beside(claimant)):
+        return claimant
+    return _listed(this.name) if this.name in CONSUMERS else this
 
 
 def _claimant(ledger: Ledger, name: str) -> _Script | None:
@@ -113,7 +123,7 @@ def _claim_name(ledger: Ledger, this: _Script) -> None:
     if claimant and this.is_beside(claimant):
         return
     rowid, known = _find_row(ledger, this)
-    if not known:  # If the claimant's file is gone, this is that script with both names changed.
+    if not known:  # After a claim has ended, this script goes on with its tables and its events.
         rowid = 1 if claimant else _add_row(ledger, this)
     if known != this:
         _rename(ledger, rowid, this)
@@ -154,9 +164,9 @@ def _other_owners_of_queue(this: _Script, state_dir: Path) -> Iterator[_Script]:
         if other.queue == this.queue and other.file != this.file and (ROOT / other.file).exists():
             yield other
     for other in _claimants_in(state_dir):
-        is_rival = other.queue == this.queue and other.name != this.name and other.file != this.file
+        is_rival = other.queue == this.queue and other.name != this.name
         # Its script may have been edited since it last ran.
-        if is_rival and other.line_with(other.name) and other.line_with(other.queue):
+        if is_rival and this.is_beside(other) and other.line_with(other.queue):
             yield other
 
 

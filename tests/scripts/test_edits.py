@@ -158,6 +158,31 @@ def test_an_original_that_has_renamed_its_file_is_still_guarded_from_its_copies(
     start_and_stop(edited, "lealtad.py")
 
 
+def test_a_claim_ends_when_its_file_has_another_name_and_what_was_done_stays_done(edited, kit):
+    edited.edit(LOYALTY, *OWN_QUEUE, '"loyalty"', '"sms"', save_as="first.py")
+    edited.edit("first.py", '"sms_queue"', '"texts_queue"', save_as="second.py")
+    event = events.user_created("Ana", "ana@eco.example")
+    for script, outcome in ("first.py", "procesados 1."), ("second.py", "duplicados 1"):
+        consumer = kit.start(str(edited.folder / script), *ONE)
+        consumer.wait_for("escucha")
+        kit.publish_event(event)
+        assert consumer.end() == 0 and outcome in consumer.text()
+        edited.edit(script, '"sms"', '"push"')
+    edited.edit("second.py", '"push"', '"sms"')
+    edited.edit("first.py", '"push"', '"sms"')
+    assert "como second.py" in edited.run("first.py", *ONE, code=78)
+
+
+def test_a_claim_that_has_ended_goes_back_to_the_script_that_consumers_lists(edited):
+    edited.edit(LOYALTY, save_as="first.py")
+    edited.edit(LOYALTY, *OWN_QUEUE, save_as="mine.py")
+    edited.edit(LOYALTY, '"loyalty"', '"vip"')
+    start_and_stop(edited, "first.py")
+    edited.edit(LOYALTY, '"vip"', '"loyalty"')
+    edited.edit("first.py", '"loyalty"', '"push"')
+    assert f"como {LOYALTY}" in edited.run("mine.py", *ONE, code=78)
+
+
 def test_a_copy_that_keeps_both_is_another_process_of_the_consumer(edited, kit):
     edited.edit(LOYALTY, *OWN_WORK, save_as="mine.py")
     kit.publish_event(kit.publish_event())
