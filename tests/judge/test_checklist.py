@@ -23,7 +23,7 @@ from tools.commands import grade
 from tools.judge import brokers
 from tools.judge.checklist import grading, projects
 from tools.judge.checklist.grading import COLUMNS, ITEMS
-from tools.judge.checklist.items import NO, UNCHECKED, YES
+from tools.judge.checklist.columns import NO, UNCHECKED, YES
 from tools.judge.checklist.projects import (
     ANALYTICS,
     EMAIL,

@@ -3,7 +3,7 @@
 import pytest
 
 from tests.support.checklist import check_mistake, with_heavy_marks
-from tools.judge.checklist.items import NO, UNCHECKED
+from tools.judge.checklist.columns import NO, UNCHECKED
 from tools.judge.checklist.projects import ANALYTICS, LOYALTY
 
 RETRY = "        rabbit.retry("

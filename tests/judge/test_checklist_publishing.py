@@ -3,7 +3,7 @@
 import pytest
 
 from tests.support.checklist import SHARED, check_mistake
-from tools.judge.checklist.items import NO, UNCHECKED
+from tools.judge.checklist.columns import NO, UNCHECKED
 from tools.judge.checklist.projects import LOYALTY, PUBLISHER
 
 # name -> (the cells that are no «sí», words of a reason, the file, its old and its new text)

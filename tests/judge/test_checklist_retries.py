@@ -3,7 +3,7 @@
 import pytest
 
 from tests.support.checklist import SHARED, check_mistake, with_heavy_marks
-from tools.judge.checklist.items import NO, UNCHECKED
+from tools.judge.checklist.columns import NO, UNCHECKED
 from tools.judge.checklist.projects import READER
 
 WAY_BACK = '"x-dead-letter-routing-key": queue}'

@@ -8,7 +8,7 @@ import pytest
 from tests.support import repetitions
 from tests.support.paths import ROOT
 from tools.judge.checklist import grading
-from tools.judge.checklist.items import YES
+from tools.judge.checklist.columns import YES
 
 SOLUTION = ROOT / "soluciones" / "proyecto"
 SHARED = "rabbit.py"

@@ -11,7 +11,7 @@ from terminal.usage import wrong_usage
 from tools.judge import brokers
 from tools.judge.checklist import projects
 from tools.judge.checklist.grading import COLUMNS, ITEMS, Row, check_project, is_unedited_row
-from tools.judge.checklist.items import UNCHECKED
+from tools.judge.checklist.columns import UNCHECKED
 from tools.judge.display import WIDTH
 from tools.judge.gradebook.table import ResultsCsvWriter
 from tools.judge.hand_in import guard

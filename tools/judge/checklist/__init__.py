@@ -4,5 +4,5 @@ projects.py    finds each student's scripts
 grading.py     plays the two demos, and makes the row
 runs.py        starts one script, and keeps its traffic
 attempts.py    follows an event that fails
-items.py       what each column asks for
+columns.py     what each column asks for
 """

@@ -5,9 +5,10 @@ from collections.abc import Callable, Collection
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from tools.judge.checklist import items, projects
+from tools.judge.checklist import columns as items
+from tools.judge.checklist import projects
 from tools.judge.checklist.attempts import Attempt, list_attempts, list_failing
-from tools.judge.checklist.items import NO, UNCHECKED, YES, Cell, Findings
+from tools.judge.checklist.columns import NO, UNCHECKED, YES, Cell, Findings
 from tools.judge.checklist.projects import (
     ANALYTICS,
     EMAIL,
