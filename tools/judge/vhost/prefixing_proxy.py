@@ -15,6 +15,7 @@ from pika.spec import Basic, Exchange, Queue
 from terminal.broker.safe_deletion import dead_letters_at_least_once
 from tools.judge.vhost._recovery import RecoveryTracker, is_recoverable
 from tools.judge.vhost.declarations import SERVER_NAMED_PREFIX
+from tools.trace.vhost.dead_lettering import list_deaths
 from tools.trace.vhost.topology import DIRECT_REPLY_TO
 from tools.wire.channels import field_as_text
 from tools.wire.events import WireEvent
@@ -39,7 +40,7 @@ class PrefixingProxy(AmqpProxy):
     """
 
     rewrites_names = True
-    ttl_divisor = 1  # The broker gets each TTL divided by this, and the callbacks the client's own.
+    ttl_divisor = 1  # The broker gets each TTL divided by this. Nobody else sees that.
 
     def __init__(
         self,
@@ -55,6 +56,7 @@ class PrefixingProxy(AmqpProxy):
         self.created_exchanges: set[str] = set()
         self.unanswered: set[int] = set()  # channels with a request that waits for the broker
         self._prefix = prefix
+        self._original_ttls: dict[int, int] = {}  # by the milliseconds that the broker has got
         self._on_request = on_request
         self.recovery = RecoveryTracker()
 
@@ -76,7 +78,7 @@ class PrefixingProxy(AmqpProxy):
 
     def rewrite_for_broker(self, frame: bytes) -> bytes:
         if frame[0] == HEADER and self.ttl_divisor > 1:
-            return self._shorten_expiration(frame)
+            return _convert_expirations(frame, self._shorten_ttl)
         if frame[0] != METHOD or frame[1:3] == b"\0\0":
             return frame
         request = _parse_frame(frame).method
@@ -97,18 +99,22 @@ class PrefixingProxy(AmqpProxy):
                     prefix = self._prefix if isinstance(value, str) else self._prefix.encode()
                     fields[field] = prefix + value
                 elif field == "x-message-ttl" and isinstance(value, int) and self.ttl_divisor > 1:
-                    fields[field] = math.ceil(value / self.ttl_divisor)
+                    fields[field] = self._shorten_ttl(value)
         self._record_declaration(sent.method)
         return sent.marshal()
 
-    def _shorten_expiration(self, frame: bytes) -> bytes:
-        header = _parse_frame(frame)
-        if not (ttl_ms := str(header.properties.expiration)).isdecimal():
-            return frame
-        header.properties.expiration = str(math.ceil(int(ttl_ms) / self.ttl_divisor))
-        return header.marshal()
+    def _shorten_ttl(self, ttl_ms: int) -> int:
+        shortened_ms = math.ceil(ttl_ms / self.ttl_divisor)
+        self._original_ttls[shortened_ms] = ttl_ms
+        return shortened_ms
+
+    def _restore_ttl(self, shortened_ms: int) -> int:
+        """The TTL of another proxy's client is only known as it was rounded."""
+        return self._original_ttls.get(shortened_ms, shortened_ms * self.ttl_divisor)
 
     def rewrite_for_client(self, frame: bytes) -> bytes:
+        if frame[0] == HEADER and self.ttl_divisor > 1:
+            frame = _convert_expirations(frame, self._restore_ttl)
         if frame[0] == METHOD:
             self.unanswered.discard(int.from_bytes(frame[1:3], "big"))
         if frame[0] == BODY or self._prefix.encode() not in frame:
@@ -160,6 +166,17 @@ class PrefixingProxy(AmqpProxy):
 def is_polling_request(request: Any) -> bool:
     """Return whether an idle program may repeat this request for ever."""
     return isinstance(request, Basic.Get) or getattr(request, "passive", False)
+
+
+def _convert_expirations(frame: bytes, convert: Callable[[int], int]) -> bytes:
+    """Convert a message's expiration, and the earlier ones that the broker keeps in x-death."""
+    header = _parse_frame(frame)
+    places = [(vars(header.properties), "expiration")]
+    places += [(death, "original-expiration") for death in list_deaths(header.properties.headers)]
+    places = [(fields, name) for fields, name in places if str(fields.get(name)).isdecimal()]
+    for fields, name in places:
+        fields[name] = str(convert(int(fields[name])))
+    return header.marshal() if places else frame
 
 
 def _parse_frame(frame: bytes) -> Any:

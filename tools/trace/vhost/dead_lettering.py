@@ -31,7 +31,7 @@ def route_dead_letter(
     )
     if not paths and queue.arguments.get("x-dead-letter-strategy") == "at-least-once":
         raise UnknownRoute("kept", exchange)  # docs/facts.md, broker 2
-    if not rejected and paths.keys() & {queue.name, *_non_rejection_death_queues(headers)}:
+    if not rejected and paths.keys() & {queue.name, *list_non_rejection_deaths(headers)}:
         raise UnknownRoute("cycle", exchange)  # docs/facts.md, broker 48
     return paths
 
@@ -41,7 +41,7 @@ def headers_with_x_death(headers: Mapping | None, queue: str, rejected: bool) ->
     if headers is None:
         return None
     death = {"queue": queue, "reason": "rejected" if rejected else "expired"}
-    earlier = [entry for entry in _x_death_entries(headers) if entry != death]
+    earlier = [entry for entry in list_deaths(headers) if entry != death]
     return {**headers, "x-death": [death, *earlier]}
 
 
@@ -58,21 +58,21 @@ def _build_dead_letter_envelope(
             headers=envelope.headers,
             uncertain_headers=BROKER_HEADERS | ({"CC"} & set(headers or ())),
         )
-    if _x_death_entries(headers) and {"CC", "BCC"} & set(headers or ()):
+    if list_deaths(headers) and {"CC", "BCC"} & set(headers or ()):
         raise UnknownRoute("headers")  # An earlier queue may have replaced those keys.
     return replace(envelope, uncertain_headers=BROKER_HEADERS)
 
 
-def _non_rejection_death_queues(headers: Mapping | None) -> set[str]:
+def list_non_rejection_deaths(headers: Mapping | None) -> set[str]:
     """Return the queues that have dead-lettered the message although nobody had rejected it."""
     return {
         str(death.get("queue"))
-        for death in _x_death_entries(headers)
+        for death in list_deaths(headers)
         if death.get("reason") != "rejected"
     }
 
 
-def _x_death_entries(headers: Mapping | None) -> list[dict]:
+def list_deaths(headers: Mapping | None) -> list[dict]:
     listed = (headers or {}).get("x-death")
     return (
         [death for death in listed if isinstance(death, dict)] if isinstance(listed, list) else []
