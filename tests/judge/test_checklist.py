@@ -3,6 +3,7 @@
 import csv
 import json
 import os
+import re
 import shutil
 import sys
 from contextlib import nullcontext
@@ -22,8 +23,8 @@ from tests.support.waiting import wait_until
 from tools.commands import grade
 from tools.judge import brokers
 from tools.judge.checklist import grading, projects
+from tools.judge.checklist.cells import NO, UNCHECKED, YES
 from tools.judge.checklist.grading import COLUMNS, ITEMS
-from tools.judge.checklist.columns import NO, UNCHECKED, YES
 from tools.judge.checklist.projects import (
     ANALYTICS,
     EMAIL,
@@ -54,7 +55,7 @@ def test_the_kit_and_the_solution_get_ten_yeses_beside_queues_that_stay(kit, tmp
     before = queues_of(kit.with_api())
     row = checked(kit.url, unpack_today(tmp_path / "kit") if whose == "del kit" else SOLUTION)
     assert row.list_reasons() == [f"copia sin cambios {whose}: {', '.join(SCRIPTS)}"]
-    assert row.as_json()["síes"] == 10
+    assert row.as_json()["síes"] == len(ITEMS)
     assert queues_of(kit.with_api()) == before and kit.depth("email_queue") == 1
 
 
@@ -98,17 +99,28 @@ def test_a_consumer_that_fills_its_record_before_the_simulator_runs_keeps_its_ac
     assert [row.cells[item].mark for item in ("ack", "reintentos", "DLQ")] == [YES, NO, NO], row
 
 
+# In course_project.py only the reader declares it, and here the reader starts last.
+BINDS_DLQ_TOO = """\
+    channel.queue_bind(queue, EXCHANGE)
+    channel.exchange_declare(DEAD_LETTER_EXCHANGE, "fanout", durable=True)
+    channel.queue_declare(DEAD_LETTER_QUEUE, durable=True)
+    channel.queue_bind(DEAD_LETTER_QUEUE, DEAD_LETTER_EXCHANGE)
+"""
+DELAYS_MS = "5000", "30000", "120000"
+
+
 def course_script(*arguments: str) -> str:
     return f"import sys, curso\nsys.argv[1:] = {[*arguments]}\ncurso.main()"
 
 
 @pytest.mark.slow
 @pytest.mark.any_broker
+@pytest.mark.heavy(reason="CI has other projects of its kind")
 @pytest.mark.parametrize(
     "fails, change, cells",
     [
         ("always", ("", ""), {}),
-        ("3", ("", ""), {"DLQ": UNCHECKED}),
+        ("3", ("", ""), {"DLQ": NO}),
         ("always", ("requeue=False", "requeue=True"), {"reintentos": NO, "DLQ": NO}),
         ("0", ("channel.basic_ack(method.delivery_tag)\n            print", "print"), {"ack": NO}),
     ],
@@ -118,15 +130,19 @@ def test_a_project_that_copies_on_another_connection_and_rejects_is_ticked_too(
     kit, tmp_path, fails, change, cells
 ):
     source = Path(course_project.__file__).read_text("utf-8").replace(*change)
+    source = source.replace("    channel.queue_bind(queue, EXCHANGE)\n", BINDS_DLQ_TOO)
     if fails == "0":
         source = source.replace("(queue, on_event)", "(queue, on_event, auto_ack=True)")
-        cells = cells | {"reintentos": UNCHECKED, "DLQ": UNCHECKED}
+        cells = cells | {"reintentos": NO, "DLQ": NO}
     files = {"curso.py": source, READER: course_script("dead_letters")}
-    files |= {PUBLISHER: course_script("publish", "Juan"), SIMULATOR: course_script("publish", "A")}
+    files |= {
+        PUBLISHER: course_script("publish", "Juan"),
+        SIMULATOR: course_script("publish", *"ABC"),
+    }
     for name in EMAIL, LOYALTY:
-        files[name] = course_script("consume", name, "--fails", fails)
+        files[name] = course_script("consume", name, "--fails", fails, "--delays", *DELAYS_MS)
     write(tmp_path / "leo", files)
-    of_what_it_lacks = {"archivos": NO, "durables": NO, "nivel 3": NO, "reenvío": UNCHECKED}
+    of_what_it_lacks = dict.fromkeys(("archivos", "demo", "durables", "nivel 3", "reenvío"), NO)
     row = checked(kit.url, tmp_path / "leo")
     assert failing(row) == of_what_it_lacks | cells, row.list_reasons()
 
@@ -139,6 +155,23 @@ def test_on_a_busy_machine_what_did_not_happen_is_unchecked(kit, tmp_path, monke
     assert grading.check_project(kit.url, tmp_path / "leo").cells["nivel 2"].mark == NO
     monkeypatch.setattr("tools.judge.harness.load.MAX_PAUSE_S", -1)
     assert grading.check_project(kit.url, tmp_path / "leo").cells["nivel 2"].mark == UNCHECKED
+
+
+@pytest.mark.slow
+@pytest.mark.any_broker
+def test_on_a_busy_machine_a_script_that_has_crashed_keeps_its_own_words(
+    kit, tmp_path, monkeypatch
+):
+    monkeypatch.setattr("tools.judge.harness.load.MAX_PAUSE_S", -1)
+    write(tmp_path / "leo", {PUBLISHER: "1 / 0"})
+    cell = grading.check_project(kit.url, tmp_path / "leo").cells["nivel 2"]
+    assert cell.mark == UNCHECKED and "ZeroDivisionError" in cell.reason
+
+
+def test_the_guide_has_a_row_for_each_column():
+    guide = (ROOT / "docs" / "docentes" / "guia-docente.md").read_text("utf-8")
+    table = guide.partition("| Columna | Puntos |")[2].partition("\n\n")[0]
+    assert tuple(re.findall(r"^\| `(.+?)` \|", table, re.MULTILINE)) == ITEMS
 
 
 @pytest.mark.slow
@@ -214,7 +247,7 @@ def table_in(file: Path) -> list[dict[str, str]]:
 def test_the_table_and_the_json_have_a_row_for_everybody(checklist, tmp_path, capsys):
     assert checklist("--json") == 0
     eva, leo = map(json.loads, capsys.readouterr().out.splitlines())
-    assert (*eva,) == COLUMNS and (eva["síes"], eva[UNCHECKED]) == (0, 10)
+    assert (*eva,) == COLUMNS and (eva["síes"], eva[UNCHECKED]) == (0, len(ITEMS))
     assert "con grade, sin --checklist" in eva["motivos"] and "extrae" in leo["motivos"]
     as_text = [{name: str(cell) for name, cell in row.items()} for row in (eva, leo)]
     assert table_in(tmp_path / "notas.csv") == [as_text[0] | {"estudiante": "'=eva"}, as_text[1]]
@@ -253,5 +286,6 @@ def test_ctrl_c_leaves_the_rows_so_far_and_no_process(server, project, tmp_path)
     finally:
         running.kill()
     assert [row["estudiante"] for row in table_in(tmp_path / "notas.parcial.csv")] == ["alba"]
+    assert re.search(r"El juez usa RabbitMQ \d", running.text())
     assert "motivos de alba" in running.text() and not (tmp_path / "notas.csv").exists()
     assert not Path("/proc", pid_file.read_text()).exists()

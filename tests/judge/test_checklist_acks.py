@@ -3,12 +3,14 @@
 import pytest
 
 from tests.support.checklist import check_mistake, with_heavy_marks
-from tools.judge.checklist.columns import NO, UNCHECKED
+from tools.judge.checklist.cells import NO, UNCHECKED
 from tools.judge.checklist.projects import ANALYTICS, LOYALTY
 
 RETRY = "        rabbit.retry("
 ACK = "channel.basic_ack(method.delivery_tag)"
 REJECT = "channel.basic_reject(method.delivery_tag, requeue=False)"
+# Without acks, a consumer reaches its prefetch limit before the last attempts.
+STALLED = {"ack": NO, "reintentos": UNCHECKED, "DLQ": UNCHECKED}
 # name -> (the cells that are no «sí», words of a reason, the file, its old and its new text)
 MISTAKES = {
     "ack before copy": (
@@ -16,14 +18,14 @@ MISTAKES = {
         "antes de publicar",
         *(ANALYTICS, RETRY, f"        {ACK}; return{RETRY[7:]}"),
     ),
-    "no ack": ({"ack": NO}, "no dio su ack", LOYALTY, ACK, "pass"),
+    "no ack": (STALLED, "no dio su ack", LOYALTY, ACK, "pass"),
     "no ack after a copy": (
-        {"ack": NO},
-        "copia un evento fallido",
+        STALLED,
+        "no dio su ack",
         *(ANALYTICS, RETRY, f"        return{RETRY[7:]}"),
     ),
     "one consumer crashes": (
-        dict.fromkeys(("ack", "reintentos", "DLQ"), UNCHECKED),
+        dict.fromkeys(("ack", "durables", "reintentos", "DLQ"), UNCHECKED),
         f"{LOYALTY} terminó con un error",
         *(LOYALTY, RETRY, "        raise; print("),
     ),
@@ -33,7 +35,7 @@ MISTAKES = {
         *(LOYALTY, RETRY, f"        return {REJECT}; print("),
     ),
 }
-IN_CI = {"ack before copy"}  # one for each column
+IN_CI = {"ack before copy"}
 
 
 @pytest.mark.slow

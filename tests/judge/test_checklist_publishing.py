@@ -2,8 +2,8 @@
 
 import pytest
 
-from tests.support.checklist import SHARED, check_mistake
-from tools.judge.checklist.columns import NO, UNCHECKED
+from tests.support.checklist import SHARED, check_mistake, with_heavy_marks
+from tools.judge.checklist.cells import NO, UNCHECKED
 from tools.judge.checklist.projects import LOYALTY, PUBLISHER
 
 # name -> (the cells that are no «sí», words of a reason, the file, its old and its new text)
@@ -14,13 +14,13 @@ MISTAKES = {
         *(PUBLISHER, "rabbit.declare_exchange(channel)", "pass"),
     ),
     "one queue for two": (
-        {"demo": NO, "durables": UNCHECKED},
+        {"demo": NO} | dict.fromkeys(("durables", "reintentos", "DLQ"), UNCHECKED),
         "se reparten",
         *(LOYALTY, '"loyalty_queue"', '"email_queue"'),
     ),
     "transient": ({"nivel 2": NO}, "delivery_mode", PUBLISHER, "mode=2))", "mode=1))"),
     "no confirm": (
-        {"nivel 3": NO, "reenvío": UNCHECKED},
+        {"nivel 3": NO, "reenvío": NO},
         "sin pedir",
         *(PUBLISHER, "3: level_3}", "3: level_2}"),
     ),
@@ -31,10 +31,11 @@ MISTAKES = {
         *(SHARED, "queue_declare(queue, durable=True", "queue_declare(queue, durable=False"),
     ),
 }
+IN_CI = {"transient", "a transient queue"}
 
 
 @pytest.mark.slow
 @pytest.mark.any_broker
-@pytest.mark.parametrize("mistake", MISTAKES)
+@pytest.mark.parametrize("mistake", with_heavy_marks(MISTAKES, IN_CI))
 def test_a_mistake_of_one_line_changes_only_its_own_cells(kit, tmp_path, mistake):
     check_mistake(kit.url, tmp_path, *MISTAKES[mistake])

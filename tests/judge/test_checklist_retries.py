@@ -3,32 +3,32 @@
 import pytest
 
 from tests.support.checklist import SHARED, check_mistake, with_heavy_marks
-from tools.judge.checklist.columns import NO, UNCHECKED
+from tools.judge.checklist.cells import NO
 from tools.judge.checklist.projects import READER
 
 WAY_BACK = '"x-dead-letter-routing-key": queue}'
 # name -> (the cells that are no «sí», words of a reason, the file, its old and its new text)
 MISTAKES = {
-    "milliseconds": ({}, "en milisegundos", SHARED, "delay_s * 1000", "delay_s"),
-    "equal delays": ({"reintentos": NO}, "5 s, 5 s", SHARED, "(5, 30, 120)", "(5, 5, 5)"),
+    "milliseconds": ({"reintentos": NO}, "en milisegundos", SHARED, "delay_s * 1000", "delay_s"),
+    "equal delays": ({"reintentos": NO}, "5, 5 y 5 s", SHARED, "(5, 30, 120)", "(5, 5, 5)"),
     "a retry for all": (
         {"reintentos": NO},
-        "llega a",
+        "a otros consumidores",
         *(SHARED, WAY_BACK, '"x-dead-letter-exchange": EXCHANGE}'),
     ),
     "a retry for nobody": ({"reintentos": NO, "DLQ": NO}, "no vuelve", SHARED, WAY_BACK, "}"),
     "the reader's queue": (
         {"DLQ": NO},
-        "no recibe lo de",
+        "no lee de",
         *(READER, "rabbit.DEAD_LETTER_QUEUE", '"fallidos"'),
     ),
     "a dropped failure": (
-        {"reintentos": UNCHECKED, "DLQ": UNCHECKED},
-        "o se tira",
+        {"reintentos": NO, "DLQ": NO},
+        "no reintenta",
         *(SHARED, "    publish_confirmed(connection, body, copy", "    dict(a=body, b=copy"),
     ),
 }
-IN_CI = {"equal delays", "the reader's queue"}  # one for each column
+IN_CI = {"the reader's queue"}
 
 
 @pytest.mark.slow

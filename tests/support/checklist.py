@@ -8,7 +8,7 @@ import pytest
 from tests.support import repetitions
 from tests.support.paths import ROOT
 from tools.judge.checklist import grading
-from tools.judge.checklist.columns import YES
+from tools.judge.checklist.cells import YES
 
 SOLUTION = ROOT / "soluciones" / "proyecto"
 SHARED = "rabbit.py"
@@ -44,5 +44,5 @@ def check_mistake(
 
 
 def with_heavy_marks(mistakes: dict, in_ci: set[str]) -> list:
-    heavy = pytest.mark.heavy(reason="CI has another mistake for its column")
+    heavy = pytest.mark.heavy(reason="CI has other projects of its kind")
     return [pytest.param(name, marks=() if name in in_ci else heavy) for name in mistakes]

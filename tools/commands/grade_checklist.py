@@ -6,12 +6,13 @@ from argparse import Namespace
 from pathlib import Path
 
 from terminal import console
+from terminal.broker.greeting import read_greeting
 from terminal.exit_codes import EXIT_OK
 from terminal.usage import wrong_usage
 from tools.judge import brokers
 from tools.judge.checklist import projects
+from tools.judge.checklist.cells import UNCHECKED
 from tools.judge.checklist.grading import COLUMNS, ITEMS, Row, check_project, is_unedited_row
-from tools.judge.checklist.columns import UNCHECKED
 from tools.judge.display import WIDTH
 from tools.judge.gradebook.table import ResultsCsvWriter
 from tools.judge.hand_in import guard
@@ -31,13 +32,15 @@ def run(arguments: Namespace, state: Path) -> int:
     rows: list[Row] = []
     # The demos need the same broker as challenge 1, which does not kill it.
     with brokers.open_broker(arguments.yes, [1]) as broker, table:
+        url = broker if isinstance(broker, str) else broker.url
+        # A count of attempts in x-death works on RabbitMQ 3, and not on 4.
+        console.print_line(f"El juez usa {read_greeting(url).name or 'un broker desconocido'}.")
         try:
             for position, folder in enumerate(folders, 1):
                 title = f"{position} de {len(folders)}: {console.clean(folder.name)}"
                 console.print_line(f"\n{console.paint(title, 'bold')}")
                 if not isinstance(broker, str) and not broker.running:
                     broker.start()
-                url = broker if isinstance(broker, str) else broker.url
                 rows.append(check_project(url, folder, _print_step))
                 _report_row(rows[-1], table)
         finally:  # Ctrl-C leaves the rows so far on the screen too.

@@ -1,8 +1,10 @@
-"""`kit.py grade --checklist`: run the README's demos in a project, and tick them from the wire.
+"""`kit.py grade --checklist`: run a project's scripts, and check the hand-out on the wire.
 
 projects.py    finds each student's scripts
-grading.py     plays the two demos, and makes the row
 runs.py        starts one script, and keeps its traffic
 attempts.py    follows an event that fails
-columns.py     what each column asks for
+demos.py       plays the two demos, and returns their record
+cells.py       what a check may find, and the cell that its findings make
+columns.py     each column, with its check of that record
+grading.py     makes a project's row
 """

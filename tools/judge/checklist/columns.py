@@ -1,269 +1,405 @@
-"""What each column of the checklist asks for. A check yields all that keeps it from a «sí».
+"""The columns of the checklist. Each checks points of the hand-out, for each script that they name.
 
-«no» is only for a missing file, or for what the judge has seen go wrong.
+The hand-out is in docs/docentes/guia-docente.md, and its table says what each «sí» means.
 """
 
-import time
-from collections.abc import Collection, Iterable, Iterator
+from collections import Counter
+from collections.abc import Callable, Collection
 from typing import NamedTuple
 
-from pika.spec import Exchange, Queue
+from pika.spec import Basic, Exchange, Queue
 
 from common.exchange import DEAD_LETTER_QUEUE, EXCHANGE
-from tools.judge.checklist.attempts import Attempt, list_failing, list_held
-from tools.judge.checklist.runs import WORK_S, Run, route
-from tools.trace.vhost.topology import Topology
-from tools.wire.events import ConsumerStarted, Delivered, Published
+from tools.judge.checklist import cells
+from tools.judge.checklist.attempts import Attempt, Move, follow
+from tools.judge.checklist.cells import NO, Cell, Finding, Findings, doubt, fault, omission, seen
+from tools.judge.checklist.demos import FAILING_EVENTS, Observed, Record, list_dead_letters
+from tools.judge.checklist.projects import CONSUMERS, PUBLISHER, READER, SCRIPTS, SETUP, SIMULATOR
+from tools.judge.checklist.runs import WAITS_S, WORK_S, Run
+from tools.trace.vhost.dead_lettering import list_non_rejection_deaths
+from tools.wire.events import Confirmed, ConsumerStarted, Delivered, Published, Returned, Settled
 
-YES, NO, UNCHECKED = "sí", "no", "sin comprobar"
-MIN_DELAY_S = 0.5  # A retry that comes sooner has not waited.
-MAX_ATTEMPTS = 20  # With more, the event is taken to go round for ever.
-UNFINISHED = "no había acabado con un evento que falla"
+JITTER = 0.2  # A wait may differ from the hand-out's by this share.
+POINTS = {PUBLISHER: 1, **dict.fromkeys(CONSUMERS, 2), SETUP: 3, SIMULATOR: 4, READER: 7}
 
-
-class Cell(NamedTuple):
-    mark: str
-    reason: str = ""
-
-
-type Findings = Iterator[Cell]
+type Check = Callable[[Observed], Findings]
+COLUMNS: list[Column] = []  # in the order of their checks in this file
 
 
-def mark(findings: Iterable[Cell]) -> Cell:
-    """Return the first «no», or else the first doubt, or else the first «sí»."""
-    return min(findings, key=lambda cell: (NO, UNCHECKED, YES).index(cell.mark))
+class Column(NamedTuple):
+    name: str
+    scripts: tuple[str, ...]  # The check has to see something of each.
+    check: Check
+    needs_every_consumer: bool
+
+    def judge(self, present: Collection[str], observed: Observed) -> Cell:
+        missing = [name for name in self.scripts if name not in present]
+        if not self.needs_every_consumer and any(name in present for name in CONSUMERS):
+            missing = [name for name in missing if name not in CONSUMERS]
+        if missing:
+            return Cell(NO, "; ".join(f"falta {name} (punto {POINTS[name]})" for name in missing))
+        scripts = [name for name in self.scripts if name in present]
+        return cells.make_cell(scripts, self.check(observed))
 
 
-def _has_not(run: Run, what: str) -> Cell:
-    """Return the cell for something that a script should have done."""
-    if doubt := run.explain_doubt():
-        return Cell(UNCHECKED, doubt)
-    answer = run.refusal and f"; el broker contestó {run.refusal}"
-    return Cell(NO, f"{run.name} {what}{answer}")
+def column(name: str, *scripts: str, needs_every_consumer: bool = False) -> Callable[[Check], None]:
+    """Add a column with this check. It is «no» if one of these scripts is missing.
+
+    A missing consumer counts only where every one is needed. Elsewhere the others are judged."""
+    return lambda check: COLUMNS.append(Column(name, scripts, check, needs_every_consumer))
 
 
-def _cannot_tell(run: Run, what: str) -> Cell:
-    """Return the cell for something that was not seen, and that this column does not ask for."""
-    return _has_not(run, what)._replace(mark=UNCHECKED)
-
-
-def _has_got(consumer: Run, event: Published) -> bool:
-    return any(each.message.body == event.message.body for each in consumer.saw(Delivered))
+@column("archivos", *SCRIPTS, needs_every_consumer=True)
+def _files(observed: Observed) -> Findings:
+    yield from map(seen, observed.failing.runs)
 
 
 # ---------------------------------------------------------------- publishing
 
 
-def check_fanout(runs: Collection[Run], must_declare: Collection[Run] = ()) -> Findings:
-    for run in runs:
+@column("fanout", PUBLISHER, *CONSUMERS)
+def _fanout(observed: Observed) -> Findings:
+    for run in (run for record in observed for run in record.runs):
+        point = POINTS[run.name]
         types = {str(each.type) for each in run.saw(Exchange.Declare) if each.exchange == EXCHANGE}
-        if types - {"fanout"} or (types and run.copy.warn_of_exchange_type()):
-            yield Cell(NO, f"{run.name} declara {EXCHANGE} con otro tipo que fanout")
-        elif not types and run in must_declare:
-            yield _has_not(run, f"no declara {EXCHANGE}")
+        if types - {"fanout"} or (types and run.chose_other_exchange_type):
+            yield fault(run, f"declara {EXCHANGE} con otro tipo que fanout", point)
+        elif run.name == PUBLISHER and not all(map(_is_to_exchange, run.events)):
+            yield fault(run, f"no publica en {EXCHANGE}", point)
+        elif run in observed.publishing.runs:
+            yield seen(run) if types else omission(run, f"no declara {EXCHANGE}", point)
 
 
-def check_both_receive(publisher: Run, email: Run, loyalty: Run, topology: Topology) -> Findings:
-    if not publisher.events:
-        yield _has_not(publisher, "no publicó nada con --level 1")
-        return
-    queues = route(topology, publisher.events[0].message)
-    for queue in email.queues & loyalty.queues & queues:
-        yield Cell(NO, f"los dos consumidores leen de {queue}, y se reparten los eventos")
-    for run in email, loyalty:
-        if not _has_got(run, publisher.events[0]):
+@column("demo", PUBLISHER, *CONSUMERS, needs_every_consumer=True)
+def _demo(observed: Observed) -> Findings:
+    record, publisher = observed.publishing, observed.level(1)
+    yield _check_one_event(publisher, 1)
+    for run in record.attempts:
+        declared = {str(each.queue) for each in run.saw(Queue.Declare)}
+        bound = {str(each.queue) for each in run.saw(Queue.Bind)}  # "" is the queue declared last.
+        # A consumer may refuse the duplicate that the cut of level 3 makes.
+        first = {each.original.body: each for each in record.attempts_from(PUBLISHER, run)[::-1]}
+        if shared := _find_shared_queue(run, record):
+            yield fault(run, f"lee de {shared}, como otro consumidor: se reparten los eventos", 2)
+        elif run.queues and not (run.queues & declared and bound & {*run.queues, ""}):
+            yield fault(run, "no declara y enlaza su propia cola", 2)
+        elif any(each.has_failed for each in first.values()):
+            yield omission(run, "trata como fallido un evento del publicador", 2)
+        elif not publisher.events:
+            continue
+        elif publisher.events[0].message.body in first and not run.has_crashed:
+            yield seen(run)
+        elif run.queues & follow(record.topology, publisher.events[0].message).queues:
             # The broker may lose an event of level 1 (docs/facts.md, broker 25).
-            is_bound = run.queues & queues and not (run.refusal or run.has_ended)
-            yield (_cannot_tell if is_bound else _has_not)(run, "no recibió el evento")
+            yield doubt(run, "no recibió el evento")
+        else:
+            yield omission(run, "no recibió el evento", 2)
 
 
-def check_persistent(publisher: Run) -> Findings:
-    if not publisher.events:
-        yield _has_not(publisher, "no publicó nada con --level 2")
-    elif not publisher.events[0].persistent:
-        yield Cell(NO, "el evento del nivel 2 no lleva delivery_mode=2")
+@column("nivel 2", PUBLISHER)
+def _level_2(observed: Observed) -> Findings:
+    publisher = observed.level(2)
+    yield _check_one_event(publisher, 2)
+    yield from _check_persistent(publisher, 2)
 
 
-def check_confirmed(publisher: Run) -> Findings:
-    if not publisher.events:
-        yield _has_not(publisher, "no publicó nada con --level 3")
-    elif not publisher.events[0].expects_confirmation:
-        yield Cell(NO, "el nivel 3 publica sin pedir la confirmación del broker")
+@column("nivel 3", PUBLISHER)
+def _level_3(observed: Observed) -> Findings:
+    yield _check_waits_for_confirm(observed)
+    yield from _check_persistent(observed.level(3), 3)
 
 
-def check_sent_again(publisher: Run, was_cut: bool) -> Findings:
-    if not (was_cut and publisher.events):
-        yield _cannot_tell(publisher, "no esperó una confirmación que el juez pudiera cortar")
-        return
-    first, *others = publisher.events
-    later = [each.message for each in others if each.connection != first.connection]
-    if any(first.message.id == each.id or first.message.body == each.body for each in later):
-        return
-    if later:
-        yield Cell(UNCHECKED, "tras cortarse su confirmación, publicó un evento con otro id")
-    elif publisher.has_ended:
-        yield Cell(NO, "el juez cortó la confirmación, y el nivel 3 no envió el evento otra vez")
+@column("reenvío", PUBLISHER)
+def _sent_again(observed: Observed) -> Findings:
+    publisher = observed.level(3)
+    if (waiting := _check_waits_for_confirm(observed)) != seen(publisher):
+        yield waiting
+    elif publisher.saw(Returned):
+        yield doubt(publisher, "recibió devuelto el evento del nivel 3, porque no había colas")
+    elif not observed.was_confirm_cut:
+        yield doubt(publisher, "no esperó una confirmación que el juez pudiera cortar")
     else:
-        yield _cannot_tell(publisher, "aún no había enviado el evento otra vez")
+        yield _check_after_cut(publisher)
+
+
+def _check_after_cut(publisher: Run) -> Finding:
+    first, *later = publisher.events
+    confirms = [each for each in publisher.saw(Confirmed) if each.confirmed]
+    position = publisher.traffic.index
+    if any(each.message.body != first.message.body for each in later):
+        return fault(publisher, "cambia el evento, o publica otro, al enviarlo otra vez", 1)
+    if later and confirms and position(later[-1]) > position(confirms[0]):
+        return fault(publisher, "envía el evento otra vez después de recibir su confirmación", 1)
+    if any(each.connection != first.connection for each in later):
+        return seen(publisher) if confirms else doubt(publisher, "no obtuvo otra confirmación")
+    if publisher.ended_by_itself:
+        return fault(publisher, "no envió el evento otra vez al cortarse su confirmación", 1)
+    return doubt(publisher, "aún no había enviado el evento otra vez")
+
+
+def _check_one_event(publisher: Run, level: int) -> Finding:
+    count = len(publisher.events)
+    if not count:
+        return omission(publisher, f"no publicó nada con --level {level}", 1)
+    if count > 1 and not publisher.saw(Returned):
+        return fault(publisher, f"publica {count} eventos con --level {level}", 1)
+    return seen(publisher)
+
+
+def _check_persistent(publisher: Run, level: int) -> Findings:
+    if not all(each.persistent for each in publisher.events):
+        yield fault(publisher, f"publica sin delivery_mode=2 en el nivel {level}", 1)
+
+
+def _check_waits_for_confirm(observed: Observed) -> Finding:
+    publisher = observed.level(3)
+    if not publisher.events:
+        return omission(publisher, "no publicó nada con --level 3", 1)
+    if not all(each.expects_confirmation for each in publisher.events):
+        return fault(publisher, "publica en el nivel 3 sin pedir la confirmación del broker", 1)
+    if observed.was_confirm_cut or publisher.events[0].in_transaction or publisher.saw(Returned):
+        return seen(publisher)
+    return omission(publisher, "pide la confirmación del broker, y no la espera", 1)
+
+
+def _is_to_exchange(event: Published) -> bool:
+    return event.message.exchange == EXCHANGE
+
+
+def _find_shared_queue(consumer: Run, record: Record) -> str:
+    others = (run.queues for run in record.attempts if run is not consumer)
+    return min(consumer.queues & frozenset().union(*others), default="")
 
 
 # ---------------------------------------------------------------- consuming
 
 
-def check_acks(consumers: Collection[Run], healthy: list[Attempt]) -> Findings:
-    """`healthy` are the attempts of events that have not failed, and that nobody has asked to."""
-    for run in consumers:
-        taken = (each for each in run.traffic if isinstance(each, ConsumerStarted | Delivered))
-        if not all(each.manual_ack for each in taken):
-            yield Cell(NO, f"{run.name} consume con auto_ack")
-    yield from _check_order_of_acks(healthy)
-    for attempt in list_held(healthy):
-        if time.time() - attempt.delivery.at > WORK_S:
-            yield _has_not(attempt.run, f"recibió un evento, y no dio su ack en {WORK_S} s")
+@column("ack", *CONSUMERS)
+def _acks(observed: Observed) -> Findings:
+    for record in observed:
+        for run, attempts in record.attempts.items():
+            taken = (each for each in run.traffic if isinstance(each, ConsumerStarted | Delivered))
+            if not all(each.manual_ack for each in taken):
+                yield fault(run, "consume con auto_ack", 2)
+            for copy in _list_copies(attempts):
+                if copy.is_before_ack is False:
+                    yield fault(run, "da el ack de un evento fallido antes de publicar su copia", 5)
+                elif copy.is_before_ack is None and not run.is_record_full:
+                    yield doubt(run, "copia por otra conexión, y no se ve que el ack vaya después")
+            if any(each.is_unacked for each in attempts) and not run.is_record_full:
+                yield _check_silence(run, "recibió un evento, y no dio su ack", 2)
+    yield from _check_failure_is_answered(observed.failing)
 
 
-def check_acks_of_failures(consumers: Collection[Run], failing: list[Attempt]) -> Findings:
-    if not failing:
-        yield from (Cell(UNCHECKED, doubt) for run in consumers if (doubt := run.explain_doubt()))
-        yield Cell(UNCHECKED, "sin un evento que falle, no se ve si el ack va después de su copia")
-    yield from _check_order_of_acks(failing)
-    for attempt in list_held(failing):
-        later = failing[failing.index(attempt) + 1 :]
-        if attempt.move and any(each.move for each in later if each.run is attempt.run):
-            yield Cell(NO, f"{attempt.run.name} copia un evento fallido, y no da su ack")
-        elif not any(each.settled for each in failing if each.run is attempt.run):
-            yield _cannot_tell(attempt.run, UNFINISHED)
-    for run in consumers:
-        if not run.saw(Delivered):
-            yield _cannot_tell(run, "no recibió ningún evento")
-
-
-def _check_order_of_acks(attempts: list[Attempt]) -> Findings:
-    for name in (each.run.name for each in attempts if each.is_acked_before_copy):
-        yield Cell(NO, f"{name} da el ack de un evento fallido antes de publicar su copia")
-
-
-def check_durable(
-    setup: Run, after_setup: Topology, publisher: Run, consumers: Collection[Run]
-) -> Findings:
+@column("durables", SETUP, PUBLISHER, *CONSUMERS)
+def _durable(observed: Observed) -> Findings:
+    for record in observed:
+        yield from _check_declarations(record)
+    record = observed.failing
+    [setup], [publisher] = record.runs_of(SETUP), record.runs_of(PUBLISHER)
     if not publisher.events:
-        yield _cannot_tell(publisher, "no publicó un evento que pudiera esperar")
+        yield doubt(publisher, "no publicó un evento que pudiera esperar")
         return
-    event = publisher.events[0]
-    waiting = route(after_setup, event.message)
-    if not waiting:
-        yield _has_not(setup, "no deja ninguna cola que reciba los eventos")
-    for run in consumers:
-        queues = [after_setup.queues[name] for name in sorted(run.queues & waiting)]
+    yield from (seen(setup), seen(publisher))
+    waiting = follow(observed.after_setup, publisher.events[0].message).queues
+    unbound = [run.name for run in record.attempts if run.queues and not run.queues & waiting]
+    if unbound:
+        yield omission(setup, f"no deja enlazada la cola de {cells.join(unbound)}", 3)
+    for run in record.attempts:
+        emptying = (each for each in run.traffic if isinstance(each, Queue.Purge | Queue.Delete))
         if not run.queues:
-            yield _has_not(run, f"no consume después de {setup.name}")
-        elif not queues:
-            yield _has_not(setup, f"no deja enlazada la cola de la que lee {run.name}")
-        for queue in queues:
-            if not queue.durable or queue.auto_delete or queue.exclusive:
-                yield Cell(NO, f"{queue.name} no es durable, o se borra sola")
-        if queues and not _has_got(run, event):
-            emptying = (
-                each for each in run.traffic if isinstance(each, Queue.Purge | Queue.Delete)
-            )
-            if any(each.queue in run.queues for each in emptying):
-                yield Cell(NO, f"{run.name} vacía su cola al arrancar")
-            elif any(queue.ttl_s for queue in queues):
-                yield Cell(UNCHECKED, f"la cola de {run.name} tiene un TTL, y el juez los acorta")
-            else:
-                yield _cannot_tell(run, "no recibió el evento que esperaba en su cola")
+            yield omission(run, f"no consume después de {SETUP}", 3)
+        elif any(each.queue in run.queues for each in emptying):
+            yield fault(run, "vacía su cola al arrancar", 3)
+        elif any(map(record.topology.message_ttl_s, run.queues)) and not _has_waited(run, record):
+            yield doubt(run, "lee de una cola con TTL, y el juez los acorta")
+        elif not _has_waited(run, record):
+            yield doubt(run, "no recibió el evento que esperaba en su cola")
+    yield from _check_failure_is_answered(record)
+
+
+def _has_waited(consumer: Run, record: Record) -> bool:
+    return bool(record.attempts_from(PUBLISHER, consumer))
+
+
+def _check_declarations(record: Record) -> Findings:
+    """Only what an event passes has to last. A reader may have an exclusive queue as its lock."""
+    sent = (each for run in record.runs if run.name != READER for each in run.events)
+    moves = [follow(record.topology, each.message) for each in sent if _is_to_exchange(each)]
+    for run, attempts in record.attempts.items():
+        moves += (move for each in attempts for move in each.moves if move.is_for_failure)
+        for copy in _list_copies(attempts):
+            expiring = {name for name in copy.waits if _expires_s(record, name)}
+            if copy.copy and not copy.copy.persistent:
+                yield fault(run, "publica sus copias sin delivery_mode=2", 6)
+            elif expiring - copy.declared:
+                yield fault(run, "usa una cola de espera que caduca, sin declararla cada vez", 6)
+    exchanges = {name for move in moves for name in move.exchanges}
+    holding = {name for move in moves for name in move.queues}
+    passed = holding | {name for move in moves for name in move.waits}
+    for run in record.runs:
+        for exchange in run.saw(Exchange.Declare):
+            if exchange.exchange in exchanges and (exchange.auto_delete or not exchange.durable):
+                what = f"el exchange {exchange.exchange}, que no es durable o se borra solo"
+                yield fault(run, f"declara {what}", 6)
+        for queue in run.saw(Queue.Declare):
+            name = str(queue.queue)
+            is_temporary = queue.auto_delete or queue.exclusive or not queue.durable
+            if name in passed and (is_temporary or (name in holding and _expires_s(record, name))):
+                yield fault(run, f"declara la cola {name}, que no es durable o se borra sola", 6)
+
+
+def _check_failure_is_answered(record: Record) -> Findings:
+    """Only an event that fails shows the order of copy and ack, and the queues of a retry."""
+    for run, attempts in record.attempts.items():
+        failing = [each for each in attempts if each.has_failed]
+        if failing or not all(each.is_open for each in record.attempts_from(SIMULATOR, run)):
+            yield seen(run)
+        else:
+            yield doubt(run, "no contestó a ningún evento que falle")
+
+
+def _check_silence(consumer: Run, what: str, point: int) -> Finding:
+    """A consumer that holds an event has forgotten it, has crashed, or is still working."""
+    if consumer.silent_s < WORK_S:
+        return doubt(consumer, "no había acabado con un evento")
+    return omission(consumer, f"{what} en {WORK_S} s", point)
+
+
+def _list_copies(attempts: list[Attempt]) -> list[Move]:
+    return [move for each in attempts for move in each.moves if move.copy and move.is_for_failure]
+
+
+def _expires_s(record: Record, queue: str) -> float:
+    """Return for how long the broker keeps this queue if nobody uses it, or 0 if for ever."""
+    declared = record.topology.queues.get(queue)
+    return float(declared.arguments.get("x-expires", 0)) / 1000 if declared else 0
 
 
 # ---------------------------------------------------------------- failing
 
 
-def check_retries(
-    simulator: Run, consumers: Collection[Run], attempts: list[Attempt], subscribed: set[str]
-) -> Findings:
-    """A consumer that retries does not make up for one that gives up."""
-    if not simulator.events:
-        yield _has_not(simulator, "no publicó nada")
-        return
-    for attempt in attempts:
-        yield from _check_retry(attempt, subscribed - {DEAD_LETTER_QUEUE})
-    failing = list_failing(attempts, simulator)
-    retried_twice = {each.delivery.queue for each in attempts if len(each.list_history()) > 2}
-    unfinished = {each.delivery.queue for each in attempts if each.is_awaited}
-    for attempt in failing[::-1]:
-        is_given_up = attempt.move and not attempt.is_retried
-        if is_given_up and attempt.delivery.queue not in retried_twice | unfinished:
-            how_often = "solo reintenta una vez" if attempt.previous else "no reintenta"
-            yield Cell(NO, f"{attempt.run.name} {how_often} el evento que falla")
-    yield from _explain_held(failing)
-    if not retried_twice:
-        yield from _explain_unfinished(consumers, attempts)
-        yield Cell(UNCHECKED, "ningún evento se reintentó dos veces: o dejó de fallar, o se tira")
+@column("reintentos", SIMULATOR, *CONSUMERS)
+def _retries(observed: Observed) -> Findings:
+    record = observed.failing
+    yield from _check_each_failure(record, _check_retry)
+    for run, attempts in _list_judged(record):
+        others = frozenset().union(*(each.queues for each in record.attempts)) - run.queues
+        for move in (move for each in attempts for move in each.moves if move.is_for_failure):
+            if move.queues & others:
+                yield fault(run, "envía su reintento también a otros consumidores", 5)
+            elif move.queues & run.queues and not move.waits:
+                yield fault(run, "reintenta sin esperar en una cola con TTL", 5)
 
 
-def _check_retry(attempt: Attempt, subscribed: set[str]) -> Findings:
-    name, move, previous = attempt.run.name, attempt.move, attempt.previous
-    if move and (others := (move.queues & subscribed) - {attempt.delivery.queue}):
-        yield Cell(NO, f"el reintento de {name} llega a {', '.join(sorted(others))}")
-    if move and move.delay_s and not (attempt.is_retried or DEAD_LETTER_QUEUE in move.queues):
-        yield Cell(NO, f"el reintento de {name} no vuelve a su cola")
-    if not (previous and previous.move):
-        return
-    if not previous.move.delay_s:
-        if attempt.delivery.at - previous.delivery.at < MIN_DELAY_S:
-            yield Cell(NO, f"el evento que falla vuelve a {name} sin esperar")
+def _check_retry(last: Attempt) -> Findings:
+    waits = last.list_waits()
+    are_right = all(abs(wait - due) <= due * JITTER for wait, due in zip(waits, WAITS_S))
+    if any(move.waits and not move.queues for move in last.moves):
+        yield fault(last.run, "hace esperar un reintento que no vuelve a su cola", 5)
+    elif last.is_open:
+        yield _check_silence(last.run, "no llevó un evento que falla a una cola de espera", 5)
+    elif not waits:
+        yield fault(last.run, "no reintenta un evento que debe fallar", 5)
+    if all(waits) and waits and not (are_right and _is_number_of_waits_right(last, len(waits))):
+        listed = cells.join([f"{wait:g}" for wait in waits[: len(WAITS_S) + 1]])
+        hint = ": un TTL se da en milisegundos" if max(waits) < 1 else ""
+        due = cells.join([*map(str, WAITS_S)])
+        yield fault(last.run, f"espera {listed} s en lugar de {due} s{hint}", 5)
+
+
+def _is_number_of_waits_right(last: Attempt, count: int) -> bool:
+    return count == len(WAITS_S) or (count < len(WAITS_S) and not last.has_ended)
+
+
+@column("DLQ", SIMULATOR, *CONSUMERS, READER)
+def _dead_letters(observed: Observed) -> Findings:
+    record = observed.failing
+    yield from _check_each_failure(record, _check_end)
+    for run, attempts in _list_judged(record):
+        for attempt in attempts:
+            if record.is_endless(attempt):
+                yield fault(run, "reintenta sin fin un evento que falla", 5)
+            elif _count_dead_letters(attempt) > (not attempt.retry):
+                yield fault(run, f"lleva a {DEAD_LETTER_QUEUE} un evento más de una vez", 5)
+    [reader] = record.runs_of(READER)
+    yield _check_reader(reader, record)
+
+
+def _check_end(last: Attempt) -> Findings:
+    queues = {name for move in last.moves for name in move.queues}
+    if last.has_ended and not last.moves:
+        yield fault(last.run, "da por bueno un evento que debe fallar siempre", 4)
+    elif last.has_ended and DEAD_LETTER_QUEUE not in queues:
+        end = f"deja en {cells.join(sorted(queues))}" if queues else "pierde"
+        yield fault(last.run, f"{end} un evento que debe ir a {DEAD_LETTER_QUEUE}", 5)
+    elif last.number > len(WAITS_S) + 1 and last.retry and last.retry.waits:
+        yield fault(last.run, "sigue reintentando después del cuarto fallo", 5)
+
+
+def _check_reader(reader: Run, record: Record) -> Finding:
+    unread = record.count_unread(reader)
+    got = list_dead_letters(reader)
+    acked = sum(len(each.delivery_tags) for each in reader.saw(Settled) if each.verb == "ack")
+    copies = (copy for attempts in record.attempts.values() for copy in _list_copies(attempts))
+    may_expire = record.topology.message_ttl_s(DEAD_LETTER_QUEUE) or any(
+        copy.message.expires_s for copy in copies if DEAD_LETTER_QUEUE in copy.queues
+    )
+    if DEAD_LETTER_QUEUE not in reader.queues:
+        return omission(reader, f"no lee de {DEAD_LETTER_QUEUE}", 7)
+    if unread and may_expire:
+        return doubt(reader, "lee mensajes fallidos que tienen un TTL, y el juez los acorta")
+    if unread and reader.saw(Basic.Get) and not reader.ended_by_itself:
+        return doubt(reader, "aún no había pedido todos los mensajes fallidos")
+    if unread:
+        return omission(reader, f"deja mensajes sin leer en {DEAD_LETTER_QUEUE}: {unread}", 7)
+    if reader.has_crashed or 0 < acked < len(got):
+        return doubt(reader, "recibió todos los mensajes fallidos, y solo dio el ack de algunos")
+    return seen(reader)
+
+
+def _count_dead_letters(attempt: Attempt) -> int:
+    return sum(DEAD_LETTER_QUEUE in move.queues for move in attempt.moves)
+
+
+def _check_each_failure(record: Record, check: Callable[[Attempt], Findings]) -> Findings:
+    """Check the simulator, and the last attempt of each of its events in each consumer."""
+    [simulator] = record.runs_of(SIMULATOR)
+    sent = Counter(each.message.body for each in simulator.events)
+    if not all(map(_is_to_exchange, simulator.events)):
+        yield fault(simulator, f"no publica en {EXCHANGE}", 4)
+    elif sent.total() != FAILING_EVENTS:
+        yield omission(simulator, f"publica {sent.total()} eventos con --count {FAILING_EVENTS}", 4)
+    yield seen(simulator)
+    for run in record.attempts:
+        if reason := _explain_mixed_attempts(run, record):
+            yield doubt(run, reason)
+    for run, attempts in _list_judged(record):
+        for move in (move for each in attempts for move in each.moves):
+            if any(0 < _expires_s(record, name) <= wait for name, wait in move.waits.items()):
+                yield fault(run, "pierde un reintento: su cola caduca antes que su espera", 6)
+        lasts = [each for each in record.attempts_from(SIMULATOR, run) if each.is_last]
+        for last in () if run.is_record_full else lasts:
+            yield from check(last)
+        if not lasts:
+            yield doubt(run, f"no recibió los eventos de {SIMULATOR}")
+        elif sent - Counter(each.original.body for each in lasts if each.has_ended):
+            yield doubt(run, "no había acabado con un evento que falla")
         else:
-            yield Cell(UNCHECKED, f"{name} no espera con un TTL, que es lo único que mide el juez")
-    elif move and attempt.is_retried and move.delay_s <= previous.move.delay_s:
-        listed = ", ".join(
-            f"{each.move.delay_s:g} s" for each in attempt.list_history() if each.move
-        )
-        yield Cell(NO, f"los retardos de {name} no crecen: {listed}")
+            yield seen(run)
 
 
-def check_dead_letters(
-    simulator: Run, consumers: Collection[Run], attempts: list[Attempt], reader: Run
-) -> Findings:
-    if not simulator.events:
-        yield _has_not(simulator, "no publicó nada")
-        return
-    for attempt in attempts:
-        name, move = attempt.run.name, attempt.move
-        if move and not (attempt.is_retried or DEAD_LETTER_QUEUE in move.queues):
-            end = f"acaba en {', '.join(sorted(move.queues))}" if move.queues else "se pierde"
-            yield Cell(NO, f"el evento que falla en {name} {end}")
-    if looping := find_looping(attempts):
-        yield Cell(NO, f"el evento que falla vuelve a {looping.run.name} sin fin")
-    yield from _explain_held(list_failing(attempts, simulator))
-    if has_read_a_failure(reader, attempts):
-        return
-    if any(each.move and DEAD_LETTER_QUEUE in each.move.queues for each in attempts):
-        asks = DEAD_LETTER_QUEUE in reader.queues and not reader.refusal
-        yield (_cannot_tell if asks else _has_not)(reader, f"no recibe lo de {DEAD_LETTER_QUEUE}")
-    else:
-        yield from _explain_unfinished(consumers, attempts)
-        yield Cell(UNCHECKED, f"nada llegó a {DEAD_LETTER_QUEUE}: o un intento va bien, o se tira")
+def _list_judged(record: Record) -> list[tuple[Run, list[Attempt]]]:
+    return [
+        each for each in record.attempts.items() if not _explain_mixed_attempts(each[0], record)
+    ]
 
 
-def has_read_a_failure(reader: Run, attempts: list[Attempt]) -> bool:
-    """The simulator, or a TTL, may also bring a message there that nobody has failed with."""
-    failed = {each.move.message.body for each in attempts if each.move}
-    read = (each for each in reader.saw(Delivered) if each.queue == DEAD_LETTER_QUEUE)
-    return any(each.message.body in failed for each in read)
-
-
-def find_looping(attempts: list[Attempt]) -> Attempt | None:
-    return next((each for each in attempts if len(each.list_history()) > MAX_ATTEMPTS), None)
-
-
-def _explain_unfinished(consumers: Collection[Run], attempts: list[Attempt]) -> Findings:
-    for run in consumers:
-        if run.explain_doubt() or not run.saw(Delivered):
-            yield _cannot_tell(run, "no recibió ningún evento")
-    for attempt in attempts:
-        if attempt.is_awaited:
-            yield Cell(UNCHECKED, f"el reintento de {attempt.run.name} aún no había vuelto")
-
-
-def _explain_held(failing: list[Attempt]) -> Findings:
-    """The consumer has crashed with such an event, or is still working on it."""
-    return (_cannot_tell(each.run, UNFINISHED) for each in list_held(failing) if not each.move)
+def _explain_mixed_attempts(consumer: Run, record: Record) -> str:
+    """Say why an event's attempts in this consumer cannot be followed, or return ""."""
+    if shared := _find_shared_queue(consumer, record):
+        return f"lee de {shared}, como otro consumidor"
+    headers = (each.message.headers for each in consumer.saw(Delivered))
+    if any(DEAD_LETTER_QUEUE in list_non_rejection_deaths(each) for each in headers):
+        return f"recibe lo que caduca en {DEAD_LETTER_QUEUE}, y el juez acorta ese TTL"
+    return ""

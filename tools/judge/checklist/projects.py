@@ -15,7 +15,8 @@ ANALYTICS = "analytics_consumer.py"
 SETUP = "setup_queues.py"
 SIMULATOR = "simulate_fail_publisher.py"
 READER = "dead_letter_consumer.py"
-SCRIPTS = PUBLISHER, EMAIL, LOYALTY, ANALYTICS, SETUP, SIMULATOR, READER
+CONSUMERS = EMAIL, LOYALTY, ANALYTICS
+SCRIPTS = PUBLISHER, *CONSUMERS, SETUP, SIMULATOR, READER
 ORIGINALS = {"del kit": ROOT, "de la solución": ROOT / jobs.SOLUTIONS / "proyecto"}
 
 

@@ -7,7 +7,7 @@ import sys
 import tempfile
 import time
 from collections.abc import Callable, Collection
-from contextlib import ExitStack, closing, suppress
+from contextlib import ExitStack, closing
 from pathlib import Path
 from typing import Any
 
@@ -24,17 +24,23 @@ from tools.judge.harness.load import LoadMeter
 from tools.judge.harness.program import ProgramUnderTest, find_last_words
 from tools.judge.vhost.sandbox import SharedVhost
 from tools.system.wait import wait_until
-from tools.trace.vhost.topology import Topology, UnknownRoute
-from tools.wire.events import ConsumerStarted, Delivered, Message, Published, Settled, WireEvent
+from tools.wire.events import (
+    ConsumerStarted,
+    Delivered,
+    Published,
+    Settled,
+    TopologyChanged,
+    WireEvent,
+)
 
-TTL_DIVISOR = 20  # Retries of 5, 30 and 120 s then take 8 s. What is judged is the declared TTL.
+WAITS_S = 5, 30, 120  # those of the hand-out
+TTL_DIVISOR = 20  # They then take 8 s. What is judged is the declared TTL.
 TIMEOUT_S = 20  # for a script to start, or to end
 QUIET_S = 1  # After so long without traffic, the scripts have done what they will.
 WORK_S = 10  # how much longer a consumer may be silent while it has an event
 RECOVERY_S = 5  # for a consumer to go on after the broker has refused it something
 MAX_KEPT = 3000  # the frames of a script that loops
 MAX_QUOTED = 200  # characters
-_ASKS_FOR_MESSAGES = ConsumerStarted, Basic.Get
 
 
 class Run:
@@ -43,34 +49,51 @@ class Run:
     def __init__(self, demo: Demo, name: str, flags: list[str], work: Path) -> None:
         self.name = name
         self.traffic: list[Any] = []  # its requests and its wire events, in their order
+        self.queues: frozenset[str] = frozenset()  # those whose messages it has asked for
         self.active_at = time.monotonic()
         self.timed_out = False
-        self._demo = demo
+        self.was_stopped = False  # It should have ended, and the judge had to end it.
+        # conclude() sets these.
+        self.is_concluded = False
+        self.doubt = ""  # why what it has not done may not be its fault
+        self.ended_by_itself = False
+        self.silent_s = 0.0
+        self.fixed_address_warning = ""
+        self.chose_other_exchange_type = False
+
+        self._load = demo.load
         self.proxy = demo.sandbox.open_proxy(self)
         self.proxy.ttl_divisor = TTL_DIVISOR
-        variables = {"RABBITMQ_URL": demo.sandbox.program_url(self.proxy.port)}
-        self.proxy.login = BrokerUrl(variables["RABBITMQ_URL"])
-        self.guard = Guard(work, variables)
+        url = demo.sandbox.program_url(self.proxy.port)
+        self.proxy.login = BrokerUrl(url)
+        # The README has students shorten the delays in their .env.
+        variables = {"RABBITMQ_URL": url, "RETRY_DELAYS": ",".join(map(str, WAITS_S))}
+        self._guard = Guard(work, variables)
         # In a student's folder, an ecomarket.py is the student's own.
         launch = list_launches(demo.scripts[name], demo.folder)[0]._replace(unwanted=frozenset())
-        self.copy = copy = IsolatedCopy([sys.executable], launch, work, variables, self.guard)
+        self._copy = copy = IsolatedCopy([sys.executable], launch, work, variables, self._guard)
         self.program = ProgramUnderTest(
             [*copy.command, *flags], copy.folder, copy.environment, self.on_message, inherits=False
         )
 
     def on_request(self, request: Any) -> None:
+        if isinstance(request, Basic.Get):
+            if str(request.queue) in self.queues:
+                return  # An idle script may poll for ever.
+            self.queues |= {str(request.queue)}
         if not getattr(request, "passive", False):  # Such a question changes nothing.
             self._keep(request)
 
     def on_wire_event(self, wire_event: WireEvent) -> None:
-        match wire_event:
-            case Published() | Delivered() | Settled() | ConsumerStarted():
-                self._keep(wire_event)
-                self.active_at = time.monotonic()
+        if isinstance(wire_event, ConsumerStarted):
+            self.queues |= {wire_event.queue}
+        if isinstance(wire_event, Published | Delivered | Settled | ConsumerStarted):
+            self.active_at = time.monotonic()
+        if not isinstance(wire_event, TopologyChanged):  # Its request says more.
+            self._keep(wire_event)
 
     def _keep(self, item: object) -> None:
-        is_poll = isinstance(item, Basic.Get) and str(item.queue) in self.queues
-        if not (self.is_record_full or is_poll):
+        if not (self.is_record_full or self.is_concluded):
             self.traffic.append(item)
 
     def on_message(self, *_: object) -> None:
@@ -88,11 +111,6 @@ class Run:
         return [each for each in published if each.message.exchange == EXCHANGE] or published
 
     @property
-    def queues(self) -> set[str]:
-        """The queues whose messages it has asked for."""
-        return {str(each.queue) for each in self.traffic if isinstance(each, _ASKS_FOR_MESSAGES)}
-
-    @property
     def is_record_full(self) -> bool:
         return len(self.traffic) >= MAX_KEPT
 
@@ -104,21 +122,38 @@ class Run:
         """Wait for the condition, or for the end of the script."""
         self.timed_out = not wait_until(lambda: condition() or self.has_ended, TIMEOUT_S)
 
-    def explain_doubt(self) -> str:
-        """Say why what this script has not done may not be its fault, or return ""."""
-        if self._demo.load.is_overloaded:
-            return "este equipo estaba muy ocupado: repite el comando"
-        if refused := self.guard.explain_refusal():
-            return f"en {self.name}, {refused}"
+    def stop(self) -> None:
+        """End a script that should have ended by now."""
+        self.was_stopped = self.program.kill()
+
+    def conclude(self) -> None:
+        """Close its record, and note what will be unknown once its process and folder are gone."""
+        if not self.is_concluded:
+            self.is_concluded = True
+            self.ended_by_itself = self.has_ended and not self.was_stopped
+            self.silent_s = time.monotonic() - self.active_at
+            self.doubt = self._explain_doubt()
+            self.fixed_address_warning = self._guard.warn_of_fixed_address()
+            self.chose_other_exchange_type = bool(self._copy.warn_of_exchange_type())
+
+    @property
+    def has_crashed(self) -> bool:
+        return self.ended_by_itself and bool(self.program.exit_code)
+
+    def _explain_doubt(self) -> str:
+        if refused := self._guard.explain_refusal():
+            return f"no llegó al broker: {refused}"
         if any(str(each.type).startswith("x-") for each in self.saw(Exchange.Declare)):
-            return f"{self.name} pide un exchange de un plugin, que el broker del juez no tiene"
+            return "pide un exchange de un plugin, que el broker del juez no tiene"
+        if self.has_crashed and not self.refusal:  # It may lack a package that its author has.
+            return f"terminó con un error{self._quote_last_words()}"
+        if self._load.is_overloaded:
+            return "se ejecutó con este equipo muy ocupado: repite el comando"
         if self.refusal:
             return ""
         if not self.proxy.accepted:
-            return f"{self.name} no se conectó{self.quote_last_words()}"
-        if self.program.exit_code:  # It may lack a package that its author has.
-            return f"{self.name} terminó con un error{self.quote_last_words()}"
-        return f"{self.name} no acabó su parte en {TIMEOUT_S} s" if self.timed_out else ""
+            return f"no se conectó{self._quote_last_words()}"
+        return f"no acabó su parte en {TIMEOUT_S} s" if self.timed_out else ""
 
     @property
     def refusal(self) -> str:
@@ -126,7 +161,7 @@ class Run:
         not_found = self.proxy.recovery.pending
         return self.proxy.refusal or (not_found.text if not_found else "")
 
-    def quote_last_words(self) -> str:
+    def _quote_last_words(self) -> str:
         """The output is quoted for the teacher, and decides nothing."""
         if self.has_ended:
             self.program.drain_output()
@@ -154,19 +189,20 @@ class Demo(ExitStack):
         self.runs.append(run)
         return run
 
-    def finish(self, name: str, *flags: str) -> Run:
-        """Run a script to its end."""
-        run = self.prepare(name, *flags)
-        run.program.start()
-        run.wait()
-        return run
-
-    def listen(self, *names: str) -> dict[str, Run]:
-        """Start those of these consumers that the project has, and wait until they ask."""
-        runs = {name: self.prepare(name) for name in names if name in self.scripts}
-        for run in runs.values():
+    def finish(self, name: str, *flags: str) -> None:
+        """Run a script to its end, if the project has it."""
+        if name in self.scripts:
+            run = self.prepare(name, *flags)
             run.program.start()
-        for run in runs.values():
+            run.wait()
+            run.stop()
+
+    def listen(self, *names: str) -> list[Run]:
+        """Start those of these consumers that the project has, and wait until they ask."""
+        runs = [self.prepare(name) for name in names if name in self.scripts]
+        for run in runs:
+            run.program.start()
+        for run in runs:
             run.wait(lambda: run.queues or (run.refusal and idle_s([run], 0) > RECOVERY_S))
         return runs
 
@@ -176,16 +212,11 @@ class Demo(ExitStack):
         for run in consumers:
             run.timed_out |= idle_s([run], started_at) <= QUIET_S
 
-    def require_broker(self) -> None:
-        """Raise AMQPError or OSError if the broker has failed, because then nothing counts."""
+    def conclude(self) -> None:
+        """Close the record of each run. Raises AMQPError or OSError if the broker has failed."""
+        for run in self.runs:
+            run.conclude()
         SyncChannel(parameters(self._url, None)).close()
-
-
-def route(topology: Topology, message: Message) -> set[str]:
-    """Return the queues that get a message, or none if that cannot be predicted."""
-    with suppress(UnknownRoute):
-        return set(topology.route(message.exchange, message.routing_key, message.headers))
-    return set()
 
 
 def idle_s(consumers: Collection[Run], since: float) -> float:
