@@ -52,11 +52,11 @@ class _InterruptedWhileLocked(StateError):
 
     exit_code = EXIT_INTERRUPTED
 
-    def __init__(self, path: Path, unstored: int) -> None:
-        advice = f" Eventos sin anotar ni enviar: {unstored}; publícalos de nuevo." * bool(unstored)
+    def __init__(self, path: Path) -> None:
         super().__init__(
-            f"Interrumpido con Ctrl-C mientras otro proceso usaba {path}.{advice} Lo que ya estaba"
-            " anotado se envía con python events_publisher_levels.py --resume y los mismos ajustes."
+            f"Interrumpido con Ctrl-C mientras otro proceso usaba {path}. Lo que ya estaba anotado"
+            " se envía con python events_publisher_levels.py --resume y los mismos ajustes. Los"
+            " demás eventos sin confirmar no se han enviado: publícalos de nuevo."
         )
 
 
@@ -98,7 +98,7 @@ class Outbox(StateFile):
         A ConfirmedChannel passes each pair with its `message`, which is then kept whole."""
         entries = list(events)
         with state_errors(self.path), self.db:  # commits, or rolls back
-            self._take_lock(unstored=len(entries))
+            self._take_lock()
             for ids in batched(confirmed, _ROWS_AT_ONCE, strict=False):
                 marks = ", ".join("?" * len(ids))
                 self.db.execute(f"DELETE FROM unconfirmed WHERE event_id IN ({marks})", ids)
@@ -110,7 +110,7 @@ class Outbox(StateFile):
         if entries:  # No event may be sent unless --resume can find it.
             self._require_file()
 
-    def _take_lock(self, unstored: int) -> None:
+    def _take_lock(self) -> None:
         """Begin a transaction. Wait for the lock as long as it takes, but briefly after Ctrl-C.
 
         A ConfirmedChannel writes twice more while it closes, also if Ctrl-C has ended this wait."""
@@ -124,7 +124,7 @@ class Outbox(StateFile):
             self.execute("BEGIN IMMEDIATE")
         except Stopped, KeyboardInterrupt:
             if is_interrupted:
-                raise _InterruptedWhileLocked(self.path, unstored) from None
+                raise _InterruptedWhileLocked(self.path) from None
             raise
 
     def _add(self, messages: Sequence[Message]) -> None:

@@ -121,14 +121,14 @@ def test_level_3_says_that_it_waits_for_a_locked_outbox_and_then_sends_all(kit, 
 
 
 @pytest.mark.slow
-def test_one_ctrl_c_ends_the_wait_and_counts_the_event_that_is_not_stored(kit, holder):
+def test_one_ctrl_c_ends_the_wait_and_says_that_the_events_are_not_stored(kit, holder):
     kit.declare()
     holder.execute("BEGIN IMMEDIATE")
     publisher = kit.start(*LEVEL_3)
     publisher.wait_for(WAITS)
     assert publisher.interrupt() == 130
     said = publisher.text()
-    assert "Eventos sin anotar ni enviar: 1;" in said and "Están en" not in said
+    assert "no se han enviado: publícalos de nuevo" in said and "Están en" not in said
     assert kit.depth("loyalty_queue") == 0
 
 
