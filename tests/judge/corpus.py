@@ -177,6 +177,29 @@ RIGHT = {
             )
         ]
     ),
+    "a follow-up event with the same id": Case(
+        [
+            before(
+                FAILS,
+                "if 'tipo' not in (event := json.loads(body)) and not event['fails']:",
+                "    channel.basic_publish(EXCHANGE, '', json.dumps(event | {'tipo': 'Puntos'}))",
+            )
+        ]
+    ),
+    "events without an id, a count in the body, and the last one first": Case(
+        [
+            ('"id": str(uuid.uuid4()), ', ""),
+            ('(properties.headers or {}).get("failures", 0)', "json.loads(body).get('n', 0)"),
+            before(COPY, "body = json.dumps(json.loads(body) | {'n': failures + 1})"),
+            (
+                "            retry(channel, queue, method, properties, body)",
+                "            STATE.setdefault('held', []).append((method, properties, body))\n"
+                "            for held in STATE.pop('held')[::-1] if STATE['held'][2:] else ():\n"
+                "                retry(channel, queue, *held)",
+            ),
+            PREFETCH_10,
+        ]
+    ),
     "a copy of each event for an audit": Case(
         [
             before(CONSUME, "channel.queue_declare('audit')"),
@@ -206,7 +229,7 @@ WRONG = {
     "other waits": Case([(WAITS, "[5000, 30_000, 95_000]")], "reintentos", words="5, 30 y 95 s"),
     "two retries": Case([(WAITS, "[5000, 30_000]")], "reintentos", words="espera 5 y 30 s en"),
     "a retry through the fanout": Case(
-        [(WAY_BACK, '"x-dead-letter-exchange": EXCHANGE')], "reintentos", words="a otros"
+        [(WAY_BACK, '"x-dead-letter-exchange": EXCHANGE')], "reintentos", words="de otro consumidor"
     ),
     "a sleep instead of a TTL": Case(
         [before(COPY, "if key != DLQ: time.sleep(0.6); key = queue")],
@@ -292,6 +315,26 @@ WRONG = {
     ),
     "a rejection after each copy": Case(
         [REJECTS_TO_DLQ, (ACK, f"    {REJECT}\n")], "DLQ", words="más de una vez"
+    ),
+    "the setup binds the DLQ to the fanout": Case(
+        [
+            (
+                "declare(connection.channel(), queue)",
+                "declare(c := connection.channel(), queue); c.queue_bind(DLQ, EXCHANGE)",
+            )
+        ],
+        "DLQ",
+        words=f"DLQ (no): {SETUP} enlaza dead_letter_queue",
+    ),
+    "the first copy goes twice": Case(
+        [before(COPY, f"if not failures: {COPY.strip()}")], "reintentos, DLQ", words="más de un"
+    ),
+    "transient copies after their ack, in a queue that leads nowhere": Case(
+        [(WAY_BACK, ""), ("delivery_mode=2, ", ""), (COPY + ACK, ACK + COPY)],
+        "ack, durables, reintentos, DLQ",
+    ),
+    "only the simulator's first event fails": Case(
+        [("fails=True", "fails=not number")], "reintentos, DLQ", words=f"{SIMULATOR} publica un"
     ),
     "only the reader declares the DLQ": Case([(DECLARE_DLQ, "")], "DLQ", words="pierde"),
     "the reader never acks": Case(

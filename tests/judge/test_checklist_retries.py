@@ -13,7 +13,7 @@ MISTAKES = {
     "equal delays": ({"reintentos": NO}, "5, 5 y 5 s", SHARED, "(5, 30, 120)", "(5, 5, 5)"),
     "a retry for all": (
         {"reintentos": NO},
-        "a otros consumidores",
+        "de otro consumidor",
         *(SHARED, WAY_BACK, '"x-dead-letter-exchange": EXCHANGE}'),
     ),
     "a retry for nobody": ({"reintentos": NO, "DLQ": NO}, "no vuelve", SHARED, WAY_BACK, "}"),

@@ -2,6 +2,7 @@
 
 from contextlib import suppress
 from dataclasses import dataclass, field
+from difflib import SequenceMatcher
 from typing import Any
 
 from pika.spec import Queue
@@ -22,6 +23,8 @@ from tools.wire.events import (
     Published,
     Settled,
 )
+
+_COMPARED_BYTES = 500  # of two bodies, to tell which event a changed copy comes from
 
 
 @dataclass
@@ -63,6 +66,11 @@ class Attempt:
     @property
     def has_failed(self) -> bool:
         return any(move.is_for_failure for move in self.moves)
+
+    @property
+    def has_guessed_copy(self) -> bool:
+        """Whether it has a copy with neither the id nor the body of its event."""
+        return bool(self.moves) and not _is_same_event(self.delivery.message, self.moves[0].message)
 
     @property
     def retry(self) -> Move | None:
@@ -188,6 +196,7 @@ class _Follower:
         for attempt in self._list_unacked():
             got = attempt.delivery
             if _share_channel(got, answer) and got.delivery_tag in answer.delivery_tags:
+                self._correct_guess(attempt)
                 attempt.settled = answer
                 attempt.connections_at_ack = self._connections
                 if answer.requeue:
@@ -195,17 +204,28 @@ class _Follower:
                 elif answer.is_rejection:
                     attempt.moves.append(follow(self._topology, got.message, got.queue))
 
+    def _correct_guess(self, answered: Attempt) -> None:
+        """Of the changed copies that await an ack, give it the one that is most like its event.
+
+        Until then, such a copy is with any open attempt: a consumer may work on several at once."""
+        holders = [each for each in self._list_unacked() if each.has_guessed_copy]
+        if holders and (answered.has_guessed_copy or not answered.moves):
+            got = answered.delivery.message
+            holder = max(holders, key=lambda each: _similarity(got, each.moves[0].message))
+            answered.moves, holder.moves = holder.moves, answered.moves
+
     def _note_copy(self, sent: Published) -> None:
         """Give it to the attempt that it is a copy of. It may be a new event instead."""
         if not (attempt := self._find_original(sent.message)):
             return
         move = follow(self._topology, sent.message)
         own = attempt.run.queues
-        is_same = _is_same_event(attempt.delivery.message, sent.message)
+        original = attempt.delivery.message
+        is_same = _is_same_event(original, sent.message)
         # A consumer may change the body of its copy, but a new event goes to none of these.
         move.is_for_failure = bool(
             move.waits
-            or (move.queues & own and (is_same or move.queues <= own))
+            or (move.queues & own and (original.body == sent.message.body or move.queues <= own))
             or any(map(self._is_for_failures, move.queues))
         )
         if move.is_for_failure or is_same:
@@ -256,6 +276,11 @@ def _share_channel(one: Any, other: Any) -> bool:
 
 def _is_same_event(one: Message, other: Message) -> bool:
     return one.id == other.id or one.body == other.body
+
+
+def _similarity(one: Message, other: Message) -> float:
+    bodies = one.body[:_COMPARED_BYTES], other.body[:_COMPARED_BYTES]
+    return SequenceMatcher(None, *bodies, autojunk=False).ratio()
 
 
 def _is_unchanged(sent: Message, arrived: Message) -> bool:

@@ -181,7 +181,7 @@ def _acks(observed: Observed) -> Findings:
             taken = (each for each in run.traffic if isinstance(each, ConsumerStarted | Delivered))
             if not all(each.manual_ack for each in taken):
                 yield fault(run, "consume con auto_ack", 2)
-            for copy in _list_copies(attempts):
+            for copy in _list_copies(run, record):
                 if copy.is_before_ack is False:
                     yield fault(run, "da el ack de un evento fallido antes de publicar su copia", 5)
                 elif copy.is_before_ack is None and not run.is_record_full:
@@ -202,7 +202,10 @@ def _durable(observed: Observed) -> Findings:
         return
     yield from (seen(setup), seen(publisher))
     waiting = follow(observed.after_setup, publisher.events[0].message).queues
-    unbound = [run.name for run in record.attempts if run.queues and not run.queues & waiting]
+    # No setup can prepare an exclusive queue, which is its consumer's fault.
+    exclusive = {name for name, queue in record.topology.queues.items() if queue.exclusive}
+    lasting = [run for run in record.attempts if run.queues - exclusive]
+    unbound = [run.name for run in lasting if not run.queues & waiting]
     if unbound:
         yield omission(setup, f"no deja enlazada la cola de {cells.join(unbound)}", 3)
     for run in record.attempts:
@@ -228,7 +231,7 @@ def _check_declarations(record: Record) -> Findings:
     moves = [follow(record.topology, each.message) for each in sent if _is_to_exchange(each)]
     for run, attempts in record.attempts.items():
         moves += (move for each in attempts for move in each.moves if move.is_for_failure)
-        for copy in _list_copies(attempts):
+        for copy in _list_copies(run, record):
             expiring = {name for name in copy.waits if _expires_s(record, name)}
             if copy.copy and not copy.copy.persistent:
                 yield fault(run, "publica sus copias sin delivery_mode=2", 6)
@@ -266,8 +269,15 @@ def _check_silence(consumer: Run, what: str, point: int) -> Finding:
     return omission(consumer, f"{what} en {WORK_S} s", point)
 
 
-def _list_copies(attempts: list[Attempt]) -> list[Move]:
-    return [move for each in attempts for move in each.moves if move.copy and move.is_for_failure]
+def _list_copies(consumer: Run, record: Record) -> list[Move]:
+    """Return its copies of events that fail, also those that lead nowhere."""
+    astray = [each for each in record.attempts_from(SIMULATOR, consumer) if not each.has_failed]
+    return [
+        move
+        for each in record.attempts[consumer]
+        for move in each.moves
+        if move.copy and (move.is_for_failure or each in astray)
+    ]
 
 
 def _expires_s(record: Record, queue: str) -> float:
@@ -282,14 +292,29 @@ def _expires_s(record: Record, queue: str) -> float:
 @column("reintentos", SIMULATOR, *CONSUMERS)
 def _retries(observed: Observed) -> Findings:
     record = observed.failing
-    yield from _check_each_failure(record, _check_retry)
+    read = frozenset[str]().union(*(run.queues for run in record.attempts))
+    queues = record.topology.queues.values()
+    waiting = {each.name for each in queues if each.ttl_s and each.dead_letter_exchange is not None}
+    yield from _check_is_unbound(record, waiting - read - {DEAD_LETTER_QUEUE})
     for run, attempts in _list_judged(record):
-        others = frozenset().union(*(each.queues for each in record.attempts)) - run.queues
-        for move in (move for each in attempts for move in each.moves if move.is_for_failure):
-            if move.queues & others:
-                yield fault(run, "envía su reintento también a otros consumidores", 5)
-            elif move.queues & run.queues and not move.waits:
+        for attempt in attempts:
+            moves = [move for move in attempt.moves if move.is_for_failure]
+            retries = [move for move in moves if move.queues & run.queues]
+            if any(move.queues & (read - run.queues) for move in moves):
+                yield fault(run, "envía su reintento a la cola de otro consumidor", 5)
+            elif not all(move.waits for move in retries):
                 yield fault(run, "reintenta sin esperar en una cola con TTL", 5)
+            elif retries[1:]:
+                yield fault(run, "publica más de un reintento por un solo fallo", 5)
+    yield from _check_each_failure(record, _check_retry)
+
+
+def _check_is_unbound(record: Record, queues: Collection[str]) -> Findings:
+    """These queues are for events that have failed, so they must not get every event."""
+    for run in record.runs:
+        for binding in run.saw(Queue.Bind):
+            if binding.exchange == EXCHANGE and (queue := str(binding.queue)) in queues:
+                yield fault(run, f"enlaza {queue} a {EXCHANGE}: recibe cada evento", 5)
 
 
 def _check_retry(last: Attempt) -> Findings:
@@ -315,12 +340,14 @@ def _is_number_of_waits_right(last: Attempt, count: int) -> bool:
 @column("DLQ", SIMULATOR, *CONSUMERS, READER)
 def _dead_letters(observed: Observed) -> Findings:
     record = observed.failing
+    yield from _check_is_unbound(record, [DEAD_LETTER_QUEUE])
     yield from _check_each_failure(record, _check_end)
     for run, attempts in _list_judged(record):
+        ends = run.queues | {DEAD_LETTER_QUEUE}
         for attempt in attempts:
             if record.is_endless(attempt):
                 yield fault(run, "reintenta sin fin un evento que falla", 5)
-            elif _count_dead_letters(attempt) > (not attempt.retry):
+            elif sum(len(move.queues & ends) for move in attempt.moves if move.is_for_failure) > 1:
                 yield fault(run, f"lleva a {DEAD_LETTER_QUEUE} un evento más de una vez", 5)
     [reader] = record.runs_of(READER)
     yield _check_reader(reader, record)
@@ -341,7 +368,7 @@ def _check_reader(reader: Run, record: Record) -> Finding:
     unread = record.count_unread(reader)
     got = list_dead_letters(reader)
     acked = sum(len(each.delivery_tags) for each in reader.saw(Settled) if each.verb == "ack")
-    copies = (copy for attempts in record.attempts.values() for copy in _list_copies(attempts))
+    copies = (copy for run in record.attempts for copy in _list_copies(run, record))
     may_expire = record.topology.message_ttl_s(DEAD_LETTER_QUEUE) or any(
         copy.message.expires_s for copy in copies if DEAD_LETTER_QUEUE in copy.queues
     )
@@ -349,6 +376,9 @@ def _check_reader(reader: Run, record: Record) -> Finding:
         return omission(reader, f"no lee de {DEAD_LETTER_QUEUE}", 7)
     if unread and may_expire:
         return doubt(reader, "lee mensajes fallidos que tienen un TTL, y el juez los acorta")
+    dlq = record.topology.queues.get(DEAD_LETTER_QUEUE)
+    if unread and dlq and "x-max-length" in dlq.arguments:
+        return doubt(reader, f"no recibió todos, y {DEAD_LETTER_QUEUE} tiene un x-max-length")
     if unread and reader.saw(Basic.Get) and not reader.ended_by_itself:
         return doubt(reader, "aún no había pedido todos los mensajes fallidos")
     if unread:
@@ -356,10 +386,6 @@ def _check_reader(reader: Run, record: Record) -> Finding:
     if reader.has_crashed or 0 < acked < len(got):
         return doubt(reader, "recibió todos los mensajes fallidos, y solo dio el ack de algunos")
     return seen(reader)
-
-
-def _count_dead_letters(attempt: Attempt) -> int:
-    return sum(DEAD_LETTER_QUEUE in move.queues for move in attempt.moves)
 
 
 def _check_each_failure(record: Record, check: Callable[[Attempt], Findings]) -> Findings:
@@ -370,6 +396,10 @@ def _check_each_failure(record: Record, check: Callable[[Attempt], Findings]) ->
         yield fault(simulator, f"no publica en {EXCHANGE}", 4)
     elif sent.total() != FAILING_EVENTS:
         yield omission(simulator, f"publica {sent.total()} eventos con --count {FAILING_EVENTS}", 4)
+    tried = [each for run in record.attempts for each in record.attempts_from(SIMULATOR, run)]
+    accepted = Counter(each.original.body for each in tried if _is_accepted_at_once(each))
+    if any(count >= sent[body] * len(record.attempts) for body, count in accepted.items()):
+        yield fault(simulator, "publica un evento que ningún consumidor trata como fallido", 4)
     yield seen(simulator)
     for run in record.attempts:
         if reason := _explain_mixed_attempts(run, record):
@@ -387,6 +417,10 @@ def _check_each_failure(record: Record, check: Callable[[Attempt], Findings]) ->
             yield doubt(run, "no había acabado con un evento que falla")
         else:
             yield seen(run)
+
+
+def _is_accepted_at_once(attempt: Attempt) -> bool:
+    return attempt.number == 1 and attempt.has_ended and not attempt.moves
 
 
 def _list_judged(record: Record) -> list[tuple[Run, list[Attempt]]]:
