@@ -21,9 +21,8 @@ _DIGEST_BYTES = 8
 _ADDRESS = re.compile(r"[^@]+@[^.]+\..+")  # Unlike fields.EMAIL, this allows accents.
 _OWN_ROW = "SELECT person FROM done WHERE event_id IN (?, ?)"
 # One row is enough: beside an incomplete sign-up, a user gets no row for another address.
-_ANY_ROW_OF_USER = f"""SELECT person FROM done
-    WHERE event_id BETWEEN ?1 || char(9) AND ?1 || char(10)
-    AND substr(event_id, length(?1) + {2 * _DIGEST_BYTES + 3}) = ?2 LIMIT 1"""
+_ANY_ROW_OF_USER = f"""SELECT person FROM done WHERE event_id BETWEEN ?1 AND ?2
+    AND substr(event_id, length(?1) + {2 * _DIGEST_BYTES + 2}) = ?3 LIMIT 1"""
 
 
 class Verdict(Enum):
@@ -45,18 +44,17 @@ class SignUp:
 
     def verdict(self) -> Verdict:
         user_id = self._event.user_id
-        stored_key = self._key
-        if "@" in user_id:  # Format 12 has left such an id out of the key, whatever its form.
-            stored_key = _key("", user_id, self._event.email, self._scope)
-        refusal = Verdict.DUPLICATE
-        earlier = self._ledger.execute(_OWN_ROW, self._key, stored_key).fetchone()
-        if not earlier and user_id:
-            refusal = Verdict.OTHER_ADDRESS
-            user = f"\n\n{user_id}"
-            earlier = self._ledger.execute(_ANY_ROW_OF_USER, user, self._scope).fetchone()
+        bounds = f"\n\n{user_id}\t", f"\n\n{user_id}\n"
+        any_row = self._ledger.execute(_ANY_ROW_OF_USER, *bounds, self._scope).fetchone()
+        if not any_row and "@" not in user_id:
+            return Verdict.COUNTS  # Nearly every sign-up ends here, after one query.
+        # In format 12, no id with an @ stands at the front of its key.
+        key_of_format_12 = _key("", user_id, self._event.email, self._scope)
+        own_row = self._ledger.execute(_OWN_ROW, self._key, key_of_format_12).fetchone()
+        earlier = own_row or any_row
         if not earlier or (self._event.is_complete and earlier[0] is not None):
             return Verdict.COUNTS
-        return refusal
+        return Verdict.DUPLICATE if own_row else Verdict.OTHER_ADDRESS
 
     def note(self) -> None:
         """Write the person's row. A complete sign-up takes the place of an incomplete one, so the
