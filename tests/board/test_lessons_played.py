@@ -24,6 +24,7 @@ from tools.brokers.private.node import new_node
 
 # The class, and the experiments that show what a version of RabbitMQ may change
 ON_EVERY_VERSION = ("00", "02", "03", "04", "10")
+IN_CI = "00", "01", "03", "08"
 # The binding keys that must be highlighted at the end of a step, from top to bottom
 MATCHED_KEYS = {
     "14-00": ["pago.hecho"],
@@ -74,6 +75,8 @@ def lesson_parameter(name):
         ]
     else:
         marks = [pytest.mark.any_broker]
+    if not name.startswith(IN_CI):
+        marks.append(pytest.mark.heavy(reason="CI plays other lessons"))
     return pytest.param(LESSONS[name], id=name, marks=marks)
 
 

@@ -92,6 +92,7 @@ def teacher(own_kit: Kit, page: Any) -> Iterator[Teacher]:
     assert teacher.board and teacher.board.process.interrupt() == 0
 
 
+@pytest.mark.heavy(reason="CI restarts the broker in lesson 3")
 def test_who_predicts_that_level_2_stays_beside_an_older_event_is_right(teacher: Teacher) -> None:
     teacher.publish_in_a_terminal(level=1, count=1)
     teacher.open_the_board()

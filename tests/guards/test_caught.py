@@ -9,7 +9,12 @@ from tests.guards.trial import CAUGHT, trials_on
 pytestmark = pytest.mark.slow
 
 
-@pytest.mark.parametrize("area", areas())
+def area_parameter(area):
+    heavy = pytest.mark.heavy(reason="it has the most guards, and takes minutes")
+    return pytest.param(area, marks=[heavy] if area == "publishing" else [])
+
+
+@pytest.mark.parametrize("area", [area_parameter(area) for area in areas()])
 def test_each_guard_is_caught_by_its_test(shared_node, tmp_path, area):
     trials = trials_on(shared_node, tmp_path)
     verdicts = {guard.promise: trials.judge(guard) for guard in guards_of(area)}

@@ -19,6 +19,7 @@ from tests.judge.variants import (
     WRONG,
     kit_with_service,
 )
+from tests.support.checklist import with_heavy_marks
 from tests.support.grading import judged, judged_file
 from tests.support.paths import ROOT
 from tests.support.student_programs import NUMBERS, changed, solution, starter
@@ -30,6 +31,13 @@ pytestmark = pytest.mark.faults
 
 SEEDS = int(os.environ.get("KIT_SEEDS", "1"))
 by_seed = pytest.mark.parametrize("seed", range(1, SEEDS + 1))
+WRONG_IN_CI = {
+    "ack before commit",
+    "dedup by user",
+    "swallows the exception",
+    "falls over the poison",
+    "counts what is sent as confirmed",
+}
 JUDGED_ELSEWHERE = [
     pytest.param(number, marks=pytest.mark.heavy(reason="another test of CI grades this solution"))
     for number in (1, 2, 3)
@@ -70,7 +78,10 @@ def test_a_starter_breaks_the_rule_it_is_meant_to_and_no_other(number, seed, mor
 
 @pytest.mark.any_broker
 @by_seed
-@pytest.mark.parametrize("name", [name for name in WRONG if SEEDS > 1 or name not in SIMILAR])
+@pytest.mark.parametrize(
+    "name",
+    with_heavy_marks([name for name in WRONG if SEEDS > 1 or name not in SIMILAR], WRONG_IN_CI),
+)
 def test_a_wrong_program_is_caught_with_the_right_rule(name, seed, mortal_node, tmp_path):
     mortal_node.start()
     number, rule, changes = WRONG[name]

@@ -306,6 +306,7 @@ def test_a_failed_event_whose_retry_queue_was_deleted_is_not_lost(project, kit):
 
 @pytest.mark.also_on_rabbitmq("3.10", reason="each version stops and recovers in its own way")
 @pytest.mark.heavy("3.10", reason="CI runs it on 4.3")
+@pytest.mark.heavy(reason="it restarts a broker under three consumers")
 def test_a_restart_of_the_broker_loses_only_level_1_and_the_consumers_go_on(own_kit, folder):
     project = Project(own_kit, folder)
     project.change("rabbit.py", "(5, 30, 120)", "(5,)")

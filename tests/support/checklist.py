@@ -1,6 +1,7 @@
 """Edit a copy of the course's project, and get its row of `grade --checklist`."""
 
 import shutil
+from collections.abc import Iterable
 from pathlib import Path
 
 import pytest
@@ -43,6 +44,6 @@ def check_mistake(
     assert failing(row) == cells and words in row.as_json()["motivos"], row.list_reasons()
 
 
-def with_heavy_marks(mistakes: dict, in_ci: set[str]) -> list:
-    heavy = pytest.mark.heavy(reason="CI has other projects of its kind")
+def with_heavy_marks(mistakes: Iterable[str], in_ci: set[str]) -> list:
+    heavy = pytest.mark.heavy(reason="CI has other hand-ins of its kind")
     return [pytest.param(name, marks=() if name in in_ci else heavy) for name in mistakes]
