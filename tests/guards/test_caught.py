@@ -10,8 +10,8 @@ pytestmark = pytest.mark.slow
 
 
 def area_parameter(area):
-    heavy = pytest.mark.heavy(reason="it has the most guards, and takes minutes")
-    return pytest.param(area, marks=[heavy] if area == "publishing" else [])
+    heavy = pytest.mark.heavy(reason="it has many guards, and takes minutes")
+    return pytest.param(area, marks=[heavy] if area in ("publishing", "subscriber") else [])
 
 
 @pytest.mark.parametrize("area", [area_parameter(area) for area in areas()])
