@@ -46,7 +46,8 @@ MEANT_FOR = {
     ("tools/classroom/sheet.py", "--vhost"): "loyalty_consumer_simple.py",
     ("tools/commands/grade.py", "--program"): "kit.py build",
     ("tools/environment.py", "--yes"): "kit.py demo",
-    ("tools/judge/checklist/items.py", "--level"): "events_publisher_levels.py",
+    ("tools/judge/checklist/columns.py", "--count"): "simulate_fail_publisher.py",
+    ("tools/judge/checklist/columns.py", "--level"): "events_publisher_levels.py",
     ("tools/judge/hand_in/run_command.py", "--program"): "kit.py build",
 }
 

@@ -91,7 +91,6 @@ def test_the_courses_logins_are_listed_accounts_with_no_other_rights(teacher):
 
 
 @pytest.mark.parametrize("tags", ["management", "management,kit"])
-@pytest.mark.heavy(reason="CI has other tests of the course's logins on a node")
 def test_somebodys_account_called_user_keeps_its_password_and_its_connections(teacher, tags):
     node, password = teacher.node, "mine"
     node.management.request("PUT", "users/user", {"password": password, "tags": tags})
@@ -108,7 +107,6 @@ def test_somebodys_account_called_user_keeps_its_password_and_its_connections(te
     broker_up(teacher)
 
 
-@pytest.mark.heavy(reason="CI has other tests of the course's logins on a node")
 def test_somebodys_account_with_the_courses_password_stays_and_closes_the_class(teacher):
     node = teacher.node
     teacher.call_ok("kit.py", "classroom", "up", "--students", "1")
@@ -182,7 +180,6 @@ def test_a_class_ends_the_courses_login_until_the_class_is_deleted(teacher):
 
 
 @pytest.mark.parametrize("steps", range(5))
-@pytest.mark.heavy(reason="CI has other tests of the course's logins on a node")
 def test_a_classroom_up_that_ends_at_any_step_opens_no_port_to_the_courses_logins(
     teacher, monkeypatch, steps
 ):

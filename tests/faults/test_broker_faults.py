@@ -74,7 +74,6 @@ def test_a_broker_killed_repeatedly_while_retries_expire_loses_nothing(scene):
     scene.balance()
 
 
-@pytest.mark.heavy(reason="CI has shorter faults of the broker")
 def test_a_clean_broker_restart_under_load_loses_nothing(scene):
     scene.kit.delays = "12,1,1,1"  # the first passes while the broker restarts
     scene.consume()
@@ -91,7 +90,6 @@ def test_a_clean_broker_restart_under_load_loses_nothing(scene):
     scene.balance()
 
 
-@pytest.mark.heavy(reason="CI has shorter faults of the broker")
 def test_a_broker_frozen_for_a_minute_during_publishing_loses_nothing(scene):
     scene.consume()
     publisher = scene.publish(3000, "--rate", "150", "--timeout", "300")

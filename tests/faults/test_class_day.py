@@ -78,7 +78,6 @@ def room(tmp_path):
         succeeded(teacher.run("kit.py", "classroom", "down", "--yes"))
 
 
-@pytest.mark.heavy(reason="it plays a whole class")
 def test_three_students_and_their_teacher_work_at_once_and_nobody_notices_another(room):
     teacher, laptops, urls = room
     with ThreadPoolExecutor() as at_once:

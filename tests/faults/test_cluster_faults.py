@@ -70,7 +70,6 @@ def wait_until_stable(count, seconds: float) -> None:
     wait_until(is_stable, "a stable count", lambda: str(count()), DRAIN_S)
 
 
-@pytest.mark.heavy(reason="CI has another fault of a cluster")
 def test_scripts_continue_through_the_other_nodes_when_the_leader_is_killed(cluster, scene):
     """On 3.10, a channel that opens before the new leaders are known rejects every publish."""
     victim, other, _ = cluster.nodes
@@ -130,14 +129,12 @@ def assert_publishing_stops(scene, cluster, break_node) -> None:
     assert publisher.process.poll() is None
 
 
-@pytest.mark.heavy(reason="CI has another fault of a cluster")
 def test_publishing_stops_while_two_of_three_nodes_are_dead_and_then_resumes(cluster, scene):
     assert_publishing_stops(scene, cluster, Node.kill)
     cluster.start()
     scene.balance()
 
 
-@pytest.mark.heavy(reason="CI has another fault of a cluster")
 def test_publishing_stops_while_two_of_three_nodes_are_frozen_and_then_resumes(cluster, scene):
     scene.under_fault = scene.kit  # the node that stays alive and leads
     set_up(scene)
@@ -149,7 +146,6 @@ def test_publishing_stops_while_two_of_three_nodes_are_frozen_and_then_resumes(c
 
 
 @pytest.mark.also_on_rabbitmq("3.10", reason="it remembers a partition until a restart")
-@pytest.mark.heavy(reason="CI has another fault of a cluster")
 def test_a_partition_in_which_both_sides_live_on_loses_nothing(cluster, scene):
     """The leaders are on the side of one node; each script is connected to any of the three."""
     alone, other, _ = cluster.nodes

@@ -477,7 +477,6 @@ def test_a_script_killed_at_any_line_and_started_again_loses_and_doubles_nothing
 
 
 @pytest.mark.any_broker
-@pytest.mark.heavy(reason="CI has the kills and the faults of the disk")
 def test_a_script_frozen_at_any_line_for_longer_than_the_heartbeat_loses_and_doubles_nothing(
     search, lines_of
 ):
@@ -514,7 +513,6 @@ def test_a_disk_that_fails_at_any_call_ends_the_script_and_loses_and_doubles_not
 
 
 @pytest.mark.any_broker
-@pytest.mark.heavy(reason="CI has the kills and the faults of the disk")
 def test_signals_and_a_clock_that_jumps_an_hour_change_nothing(search):
     search(
         SCENARIOS,

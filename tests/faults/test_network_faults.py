@@ -73,7 +73,6 @@ def test_connections_cut_in_mid_frame_lose_nothing(scene, proxy):
     scene.balance()
 
 
-@pytest.mark.heavy(reason="CI has shorter faults of the network")
 def test_a_black_hole_longer_than_two_heartbeats_loses_nothing(scene, proxy):
     publisher, consumers = under_load(scene, proxy, ENDLESS, rate=60)
     start_failures(scene, consumers)
@@ -117,7 +116,6 @@ def test_missing_confirms_cause_duplicates_without_a_second_effect(scene, proxy)
 
 
 @pytest.mark.any_broker
-@pytest.mark.heavy(reason="CI has shorter faults of the network")
 def test_high_latency_and_single_byte_segments_break_no_connection(scene, proxy):
     consumers = scene.consume()
     proxy.latency_s = 0.5
@@ -128,7 +126,6 @@ def test_high_latency_and_single_byte_segments_break_no_connection(scene, proxy)
 
 
 @pytest.mark.any_broker
-@pytest.mark.heavy(reason="CI has shorter faults of the network")
 def test_the_memory_of_a_consumer_with_a_slow_handler_is_flat_over_fifty_lost_connections(
         scene, proxy):
     [consumer] = scene.consume("loyalty")

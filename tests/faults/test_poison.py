@@ -217,7 +217,6 @@ def attempts(consumer: Running) -> Counter:
 
 @pytest.mark.any_broker
 @pytest.mark.guarantee(number=9)
-@pytest.mark.heavy(reason="CI has the poison that is not random")
 def test_random_hostile_messages_become_dead_letters_and_stop_no_consumer(scene):
     seed = int(os.environ.get("FUZZ_SEED") or random.randrange(2**32))
     print(f"FUZZ_SEED={seed}")

@@ -69,7 +69,6 @@ def kill_all_at(scene, point: str) -> None:
         assert consumer.end() == -signal.SIGKILL, consumer.text()[-2000:]
 
 
-@pytest.mark.heavy(reason="CI has shorter faults of a process")
 def test_twelve_clean_shutdowns_under_load_lose_nothing_and_reach_no_limit(scene):
     """Slow events at the head of each queue: every shutdown requeues the same ones."""
     assert scene.publish_failing("slow", 40, "--seconds", "0.25").end() == 0
@@ -110,7 +109,6 @@ def test_a_consumer_stopped_in_any_way_again_and_again_under_load_loses_nothing(
 
 
 @pytest.mark.any_broker
-@pytest.mark.heavy(reason="CI has shorter faults of a process")
 def test_three_processes_go_on_while_the_handler_of_a_fourth_is_slow(scene):
     scene.consume()
     scene.consume("loyalty", "loyalty", "loyalty")
