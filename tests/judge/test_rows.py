@@ -403,11 +403,16 @@ def test_a_notebook_or_a_document_with_a_challenges_name_has_its_own_row(table_o
     assert table["grupo"]["frase"] == f"informe.pdf, reto1.json, reto1.png: {jobs.OTHER_REASON}"
 
 
-def test_the_solutions_are_a_students_work_only_outside_a_copy_of_the_kit(tmp_path):
-    files = {"soluciones/proyecto/avisos.py": CONNECTION, "soluciones/reto1.py": ""}
-    write(tmp_path / "ana", files | {"kit.py": ""})
-    write(tmp_path / "leo", files)
-    assert [*found(tmp_path, {})] == ["ana", *(f"leo/{name}" for name in files)]
+def test_of_the_solutions_folder_only_what_the_kit_puts_there_is_left_out(tmp_path):
+    of_the_kit, own = "soluciones/proyecto/email_consumer_simple.py", "soluciones/reto1_ana.py"
+    write(tmp_path / "ana", {of_the_kit: CONNECTION, own: "", "kit.py": ""})
+    write(tmp_path / "leo", {of_the_kit: CONNECTION, own: ""})
+    assert [*found(tmp_path, {})] == [f"ana/{own}", f"leo/{of_the_kit}", f"leo/{own}"]
+
+
+def test_the_judge_knows_each_file_that_the_kit_has_among_its_solutions():
+    files = (file for file in (ROOT / "soluciones").rglob("*") if file.suffix in (".py", ".md"))
+    assert {file.relative_to(ROOT).as_posix() for file in files} <= jobs.SOLUTION_FILES
 
 
 def test_a_row_says_why_the_last_stage_is_unchecked_and_that_reconnecting_is_untried(table_of):

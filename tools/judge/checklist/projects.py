@@ -17,7 +17,7 @@ SIMULATOR = "simulate_fail_publisher.py"
 READER = "dead_letter_consumer.py"
 CONSUMERS = EMAIL, LOYALTY, ANALYTICS
 SCRIPTS = PUBLISHER, *CONSUMERS, SETUP, SIMULATOR, READER
-ORIGINALS = {"del kit": ROOT, "de la solución": ROOT / jobs.SOLUTIONS / "proyecto"}
+ORIGINALS = {"del kit": ROOT, "de la solución": ROOT / jobs.SOLVED_PROJECT}
 
 
 def find_projects(top: Path) -> list[Path]:

@@ -21,7 +21,10 @@ from tools.judge.hand_in.modules import find_imports
 CHALLENGE_IN_NAME = re.compile(r"(?<![^\W\d_])reto[ _-]*0?([1-7])(?![0-9])", re.IGNORECASE)
 WORKSHOP_TEMPLATE = "docs/coupon_consumer.py"
 KIT_CODE = {*PACKAGES, "tools", "tests", "benchmarks"}  # in a copy of any version of the kit
-SOLUTIONS = "soluciones"  # In a copy of the kit, this folder is never a student's work.
+SOLVED_PROJECT = "soluciones/proyecto"
+# What any version of the kit puts into that folder. The teacher's own kit may lack it.
+SOLUTION_FILES = {"soluciones/README.md", "soluciones/README.en.md"}
+SOLUTION_FILES |= {f"{SOLVED_PROJECT}/{name}" for name in ("README.md", "rabbit.py", *SCRIPTS)}
 OTHER_LANGUAGES = ".go", ".cs", ".ts", ".rb", ".php", ".kt", ".rs", ".c", ".cpp"
 ENVIRONMENT_LINKS = "venv", "env", "lib64"  # «venv .» creates the last one.
 # Files that accompany a program, and the tables of earlier runs. They get no row.
@@ -122,7 +125,7 @@ class _JobFinder:
         for subfolder in subfolders:
             if CHALLENGE_IN_NAME.fullmatch(subfolder.name):
                 yield from self.find_in_class(subfolder)
-            elif not _is_kit_code(subfolder):
+            elif not is_kit_code(subfolder):
                 yield from self._find_for_student(subfolder)
 
     def _find_for_student(self, folder: Path) -> list[GradingJob]:
@@ -248,17 +251,15 @@ def walk(folder: Path) -> Iterator[Path]:
     for entry in list_entries(folder):
         if not can_enter(entry):
             yield entry
-        elif _is_kit_code(entry):
+        elif is_kit_code(entry):
             yield from (file for file in walk(entry) if parse_challenge_number(file.name))
         elif not launches.is_virtual_environment(entry):
             yield from walk(entry)
 
 
 def list_entries(folder: Path) -> list[Path]:
-    """Leave out what a tool has created, such as .venv, __pycache__ and ._reto1.py, and the
-    solutions in a copy of the kit."""
-    left_out = launches.MADE_BY_TOOLS | ({SOLUTIONS} if launches.has_kit(folder) else set())
-    names = sorted(set(os.listdir(folder)) - left_out)
+    """Leave out what a tool has created, such as .venv, __pycache__ and ._reto1.py."""
+    names = sorted(set(os.listdir(folder)) - launches.MADE_BY_TOOLS)
     return [folder / name for name in names if name[0] != "." and not _is_support(folder / name)]
 
 
@@ -281,12 +282,19 @@ def can_enter(folder: Path) -> bool:
 # ---------------------------------------------------------------- what the kit has brought
 
 
-def _is_kit_code(folder: Path) -> bool:
+def is_kit_code(folder: Path) -> bool:
     return folder.name in KIT_CODE and launches.has_kit(folder.parent)
+
+
+def is_kits_solution(file: Path) -> bool:
+    folders = (each for each in file.parents if file.relative_to(each).as_posix() in SOLUTION_FILES)
+    return any(map(launches.has_kit, folders))
 
 
 def _is_kits_own(file: Path, top: Path) -> bool:
     """Return whether the file came with a copy of the kit. A challenge is always the student's."""
+    if is_kits_solution(file):
+        return True
     for folder in launches.list_folders(file, top):
         relative = file.relative_to(folder)
         if os.path.isfile(folder / "kit.py") and os.path.isfile(ROOT / relative):
