@@ -1,4 +1,4 @@
-"""`grade --checklist`: the rows of whole projects, the folders that it finds, and its table."""
+"""`grade --checklist`: the rows of whole projects, and the command's table."""
 
 import csv
 import json
@@ -6,6 +6,7 @@ import os
 import re
 import shutil
 import sys
+import tempfile
 from contextlib import nullcontext
 from pathlib import Path
 
@@ -22,8 +23,10 @@ from tests.support.running import Running
 from tests.support.waiting import wait_until
 from tools.commands import grade
 from tools.judge import brokers
-from tools.judge.checklist import grading, projects
+from tools.judge.checklist import batch, grading
 from tools.judge.checklist.cells import NO, UNCHECKED, YES
+from tools.judge.checklist.division import find_projects
+from tools.judge.checklist.download import open_download
 from tools.judge.checklist.grading import COLUMNS, ITEMS
 from tools.judge.checklist.projects import (
     ANALYTICS,
@@ -83,6 +86,32 @@ def test_a_missing_file_is_a_no_and_a_missing_package_is_not(kit, project, teach
     for words in f"falta {SETUP}", "paquete_que_falta", f"scripts: {SIMULATOR}", "dirección fija":
         assert words in reasons
     assert "luna-7" not in reasons
+
+
+@pytest.mark.slow
+@pytest.mark.any_broker
+def test_projects_that_run_at_once_get_their_own_cells_in_order_beside_queues_that_stay(
+    kit, tmp_path
+):
+    kit.declare()
+    kit.publish_event()
+    before = queues_of(kit.with_api())
+    folder = tmp_path / "entregas"
+    edit(shutil.copytree(SOLUTION, folder / "ana") / SHARED, '"fanout"', '"direct"')
+    renamed = shutil.copytree(SOLUTION, folder / "eva") / SETUP
+    renamed.rename(renamed.with_name("setup_queues (1).py"))
+    write(folder, {"leo/informe.pdf": "", f"sol/{SETUP}": ""})
+    rows, counts = [], []
+    with open_download(Path(shutil.make_archive(str(folder), "zip", folder))) as top:
+        batch.check_class(kit.url, find_projects(top, ""), rows.append, counts.append, print)
+    ana, eva, leo, sol = rows
+    assert [row.student for row in rows] == ["ana", "eva", "leo", "sol"] and counts == [1, 2, 3]
+    assert ana.cells["fanout"].mark == sol.cells["archivos"].mark == NO
+    after_setup = "archivos", "ack", "durables", "reintentos", "DLQ"
+    assert failing(eva) == dict.fromkeys(after_setup, UNCHECKED), eva.list_reasons()
+    assert "setup_queues (1).py" in eva.cells["durables"].reason
+    assert failing(leo) == dict.fromkeys(ITEMS, UNCHECKED)
+    assert queues_of(kit.with_api()) == before and kit.depth("email_queue") == 1
 
 
 @pytest.mark.slow
@@ -182,41 +211,6 @@ def test_without_the_judges_broker_nothing_is_marked(project):
     assert failing(row) == dict.fromkeys(ITEMS, UNCHECKED)
 
 
-# ---------------------------------------------------------------- the folders
-
-
-@pytest.mark.parametrize(
-    "files, found",
-    [
-        ([PUBLISHER, f"scripts/{SIMULATOR}", "docs/informe.md"], ["."]),
-        ([PUBLISHER, f"antes/{PUBLISHER}", f"copia/{PUBLISHER}"], ["."]),
-        ([f"publicar/{PUBLISHER}", f"consumir/{EMAIL}", "mq.py"], ["."]),
-        ([f"ana/{PUBLISHER}"], ["ana"]),
-        ([SETUP, f"ana/{EMAIL}", f"leo/src/{EMAIL}"], ["ana", "leo"]),
-        (["ana/a.py", "leo.zip", "notas.txt", "__MACOSX/a", ".git/a"], ["ana", "leo.zip"]),
-    ],
-)
-def test_a_folder_is_one_project_or_has_one_for_each_student(tmp_path, files, found):
-    write(tmp_path, dict.fromkeys(files, ""))
-    assert [str(each.relative_to(tmp_path)) for each in projects.find_projects(tmp_path)] == found
-
-
-def test_the_topmost_script_counts_and_never_that_of_the_kits_solution(tmp_path):
-    names = "kit.py", EMAIL, f"viejo/{EMAIL}", f"soluciones/proyecto/{SETUP}", f"tests/{READER}"
-    write(tmp_path, dict.fromkeys(names, ""))
-    assert projects.find_scripts(tmp_path) == {EMAIL: tmp_path / EMAIL}
-
-
-def test_in_a_copy_of_the_kit_a_students_own_script_counts_before_the_kits(tmp_path):
-    write(tmp_path, {"kit.py": "", f"mio/{EMAIL}": ""})
-    for name in EMAIL, SETUP:
-        shutil.copy(ROOT / name, tmp_path)
-    assert [*projects.find_scripts(tmp_path).values()] == [
-        tmp_path / "mio" / EMAIL,
-        tmp_path / SETUP,
-    ]
-
-
 # ---------------------------------------------------------------- the command
 
 
@@ -229,8 +223,8 @@ def checklist(tmp_path, monkeypatch):
     monkeypatch.setattr("terminal.console._output._json_mode", False)
     write(tmp_path / "entregas", {"=eva/consumidor.py": "", "leo.zip": ""})
 
-    def checklist(*flags: str, table: str = "notas.csv") -> int:
-        words = "grade", str(tmp_path / "entregas"), "--checklist", f"--csv={tmp_path / table}"
+    def checklist(*flags: str, table: str = "notas.csv", download: str = "entregas") -> int:
+        words = "grade", str(tmp_path / download), "--checklist", f"--csv={tmp_path / table}"
         monkeypatch.setattr(sys, "argv", ["kit.py", *words, *flags])
         with pytest.raises(SystemExit) as ended:
             kit_py.cli.run(kit_py.main)
@@ -248,9 +242,30 @@ def test_the_table_and_the_json_have_a_row_for_everybody(checklist, tmp_path, ca
     assert checklist("--json") == 0
     eva, leo = map(json.loads, capsys.readouterr().out.splitlines())
     assert (*eva,) == COLUMNS and (eva["síes"], eva[UNCHECKED]) == (0, len(ITEMS))
-    assert "con grade, sin --checklist" in eva["motivos"] and "extrae" in leo["motivos"]
+    assert "con grade, sin --checklist" in eva["motivos"] and "dañado" in leo["motivos"]
     as_text = [{name: str(cell) for name, cell in row.items()} for row in (eva, leo)]
     assert table_in(tmp_path / "notas.csv") == [as_text[0] | {"estudiante": "'=eva"}, as_text[1]]
+
+
+def test_the_screen_fits_100_columns_and_cuts_no_name(checklist, tmp_path, capsys):
+    names = "a" * 54, "b" * 55, "c" * 120
+    write(tmp_path / "entregas", {f"{name}/informe.pdf": "" for name in names})
+    assert checklist() == 0
+    table = capsys.readouterr().out.partition("archivos")[2].partition("La tabla está")[0]
+    assert max(map(len, table.splitlines())) <= 100
+    assert all(name in table.replace("\n", "").partition("motivos de")[0] for name in names)
+    assert re.search(r"^leo\.zip +(\? +){10}0$", table, re.MULTILINE)
+
+
+@pytest.mark.parametrize(
+    "name, words", [("a.zip", "dañado"), ("a.rar", "extráelo"), ("a.py", "da su carpeta")]
+)
+def test_a_download_that_cannot_be_read_is_refused_with_its_cause(
+    checklist, tmp_path, capsys, name, words
+):
+    write(tmp_path, {name: "x"})
+    assert checklist(download=name) == 2 and not (tmp_path / "notas.csv").exists()
+    assert words in capsys.readouterr().err
 
 
 def test_a_table_with_a_teachers_mark_stays_also_after_a_move(checklist, tmp_path):
@@ -269,23 +284,28 @@ def test_a_flag_of_the_challenges_is_refused(checklist, tmp_path, flag):
 
 
 @pytest.mark.slow
-def test_ctrl_c_leaves_the_rows_so_far_and_no_process(server, project, tmp_path):
-    write(project.parent, {"alba/informe.md": ""})
+def test_ctrl_c_leaves_the_rows_so_far_and_no_process_or_temporary_file(server, project, tmp_path):
+    write(project.parent, {"alba/informe.md": "", "zoe/informe.md": ""})
     pid_file = tmp_path / "pid"
     note_pid = f"import os; open({str(pid_file)!r}, 'w').write(str(os.getpid()))"
     edit(project / EMAIL, "import rabbit", f"import rabbit; {note_pid}")
-    words = "grade", str(project.parent), "--checklist", f"--csv={tmp_path / 'notas.csv'}"
-    running = Running(
-        [sys.executable, "-c", KIT_PY, *words], {**os.environ}, unpack_today(tmp_path / "kit")
-    )
-    try:
-        wait_until(
-            lambda: pid_file.exists() and pid_file.read_text(), "a consumer", running.text, 120
+    download = shutil.make_archive(str(project.parent), "zip", project.parent)
+    words = "grade", download, "--checklist", f"--csv={tmp_path / 'notas.csv'}"
+    with tempfile.TemporaryDirectory() as temporary:
+        environment = os.environ | {"TMPDIR": temporary}
+        running = Running(
+            [sys.executable, "-c", KIT_PY, *words], environment, unpack_today(tmp_path / "kit")
         )
-        assert running.interrupt() == 130
-    finally:
-        running.kill()
-    assert [row["estudiante"] for row in table_in(tmp_path / "notas.parcial.csv")] == ["alba"]
+        try:
+            wait_until(
+                lambda: pid_file.exists() and pid_file.read_text(), "a consumer", running.text, 120
+            )
+            assert running.interrupt() == 130
+        finally:
+            running.kill()
+        assert os.listdir(temporary) == []
+    rows = table_in(tmp_path / "notas.parcial.csv")
+    assert [row["estudiante"] for row in rows] == ["alba", "zoe"]
     assert re.search(r"El juez usa RabbitMQ \d", running.text())
     assert "motivos de alba" in running.text() and not (tmp_path / "notas.csv").exists()
     assert not Path("/proc", pid_file.read_text()).exists()

@@ -163,8 +163,8 @@ def add_grade_flags(parser: KitArgumentParser) -> None:
     parser.add_argument(
         "--checklist",
         action="store_true",
-        help="de una carpeta: ejecuta el proyecto de cada estudiante, y dice en una fila qué puntos"
-        " del enunciado cumple",
+        help="de una carpeta o un ZIP: ejecuta el proyecto de cada estudiante, y dice en una fila"
+        " qué puntos del enunciado cumple",
     )
     add_course_flag(parser, "con los retos")
     parser.add_argument("--json", action="store_true", help="el veredicto, como un JSON por línea")

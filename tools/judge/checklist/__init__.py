@@ -1,10 +1,14 @@
 """`kit.py grade --checklist`: run a project's scripts, and check the hand-out on the wire.
 
-projects.py    finds each student's scripts
+projects.py    names the scripts, and holds those of one student
+download.py    reads the teacher's folder, in which a ZIP is a folder too
+division.py    finds the projects there
+twins.py       tells which of them share a script
 runs.py        starts one script, and keeps its traffic
 attempts.py    follows an event that fails
 demos.py       plays the two demos, and returns their record
 cells.py       what a check may find, and the cell that its findings make
 columns.py     each column, with its check of that record
 grading.py     makes a project's row
+batch.py       makes several rows at once
 """

@@ -12,9 +12,27 @@ from pika.spec import Basic, Exchange, Queue
 from common.exchange import DEAD_LETTER_QUEUE, EXCHANGE
 from tools.judge.checklist import cells
 from tools.judge.checklist.attempts import Attempt, Move, follow
-from tools.judge.checklist.cells import NO, Cell, Finding, Findings, doubt, fault, omission, seen
+from tools.judge.checklist.cells import (
+    NO,
+    UNCHECKED,
+    Cell,
+    Finding,
+    Findings,
+    doubt,
+    fault,
+    omission,
+    seen,
+)
 from tools.judge.checklist.demos import FAILING_EVENTS, Observed, Record, list_dead_letters
-from tools.judge.checklist.projects import CONSUMERS, PUBLISHER, READER, SCRIPTS, SETUP, SIMULATOR
+from tools.judge.checklist.projects import (
+    CONSUMERS,
+    PUBLISHER,
+    READER,
+    SCRIPTS,
+    SETUP,
+    SIMULATOR,
+    Project,
+)
 from tools.judge.checklist.runs import WAITS_S, WORK_S, Run
 from tools.trace.vhost.dead_lettering import list_non_rejection_deaths
 from tools.wire.events import Confirmed, ConsumerStarted, Delivered, Published, Returned, Settled
@@ -31,22 +49,31 @@ class Column(NamedTuple):
     scripts: tuple[str, ...]  # The check has to see something of each.
     check: Check
     needs_every_consumer: bool
+    runs_after: tuple[str, ...]  # the scripts on which the others may rely
 
-    def judge(self, present: Collection[str], observed: Observed) -> Cell:
+    def judge(self, project: Project, observed: Observed) -> Cell:
+        present = project.scripts.keys() | project.renamed
         missing = [name for name in self.scripts if name not in present]
         if not self.needs_every_consumer and any(name in present for name in CONSUMERS):
             missing = [name for name in missing if name not in CONSUMERS]
         if missing:
             return Cell(NO, "; ".join(f"falta {name} (punto {POINTS[name]})" for name in missing))
+        if renamed := [n for n in (*self.runs_after, *self.scripts) if n in project.renamed]:
+            doubts = (f"{name} no está con ese nombre: {project.renamed[name]}" for name in renamed)
+            return Cell(UNCHECKED, "; ".join(doubts))
         scripts = [name for name in self.scripts if name in present]
         return cells.make_cell(scripts, self.check(observed))
 
 
-def column(name: str, *scripts: str, needs_every_consumer: bool = False) -> Callable[[Check], None]:
+def column(
+    name: str, *scripts: str, needs_every_consumer: bool = False, runs_after: tuple[str, ...] = ()
+) -> Callable[[Check], None]:
     """Add a column with this check. It is «no» if one of these scripts is missing.
 
     A missing consumer counts only where every one is needed. Elsewhere the others are judged."""
-    return lambda check: COLUMNS.append(Column(name, scripts, check, needs_every_consumer))
+    return lambda check: COLUMNS.append(
+        Column(name, scripts, check, needs_every_consumer, runs_after)
+    )
 
 
 @column("archivos", *SCRIPTS, needs_every_consumer=True)
@@ -174,7 +201,7 @@ def _find_shared_queue(consumer: Run, record: Record) -> str:
 # ---------------------------------------------------------------- consuming
 
 
-@column("ack", *CONSUMERS)
+@column("ack", *CONSUMERS, runs_after=(SETUP, PUBLISHER, SIMULATOR))
 def _acks(observed: Observed) -> Findings:
     for record in observed:
         for run, attempts in record.attempts.items():
@@ -289,7 +316,7 @@ def _expires_s(record: Record, queue: str) -> float:
 # ---------------------------------------------------------------- failing
 
 
-@column("reintentos", SIMULATOR, *CONSUMERS)
+@column("reintentos", SIMULATOR, *CONSUMERS, runs_after=(SETUP,))
 def _retries(observed: Observed) -> Findings:
     record = observed.failing
     read = frozenset[str]().union(*(run.queues for run in record.attempts))
@@ -337,7 +364,7 @@ def _is_number_of_waits_right(last: Attempt, count: int) -> bool:
     return count == len(WAITS_S) or (count < len(WAITS_S) and not last.has_ended)
 
 
-@column("DLQ", SIMULATOR, *CONSUMERS, READER)
+@column("DLQ", SIMULATOR, *CONSUMERS, READER, runs_after=(SETUP,))
 def _dead_letters(observed: Observed) -> Findings:
     record = observed.failing
     yield from _check_is_unbound(record, [DEAD_LETTER_QUEUE])

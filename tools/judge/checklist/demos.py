@@ -2,14 +2,13 @@
 
 import time
 from collections import Counter
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from dataclasses import dataclass, field
-from pathlib import Path
 
 from common.exchange import DEAD_LETTER_QUEUE
 from tools.judge.checklist.attempts import Attempt, list_attempts
-from tools.judge.checklist.projects import CONSUMERS, PUBLISHER, READER, SETUP, SIMULATOR
-from tools.judge.checklist.runs import QUIET_S, RECOVERY_S, TTL_DIVISOR, Demo, Run, idle_s
+from tools.judge.checklist.projects import CONSUMERS, PUBLISHER, READER, SETUP, SIMULATOR, Project
+from tools.judge.checklist.runs import QUIET_S, RECOVERY_S, TTL_DIVISOR, Demo, Run, Watcher, idle_s
 from tools.system.wait import wait_until
 from tools.trace.vhost.topology import Topology
 from tools.wire.events import ChannelClosed, ConnectionClosed, Delivered, Settled
@@ -81,15 +80,13 @@ def list_dead_letters(reader: Run) -> list[Delivered]:
     return got
 
 
-def play(
-    url: str, folder: Path, scripts: dict[str, Path], on_step: Callable[[str], None]
-) -> Observed:
+def play(url: str, project: Project, watcher: Watcher) -> Observed:
     """Raises AMQPError or OSError if the broker fails, because then nothing counts."""
     observed = Observed()
-    on_step("la demo de publicar, con los niveles 1, 2 y 3")
-    with Demo(url, folder, scripts) as demo:
+    watcher.on_step("la demo de publicar, con los niveles 1, 2 y 3")
+    with Demo(url, project, watcher) as demo:
         consumers = demo.listen(*CONSUMERS)
-        if PUBLISHER in scripts:
+        if PUBLISHER in project.scripts:
             for level in "1", "2":
                 demo.finish(PUBLISHER, "--level", level, *USER)
             observed.was_confirm_cut = _cut_confirm(demo.prepare(PUBLISHER, "--level", "3", *USER))
@@ -97,14 +94,14 @@ def play(
         observed.publishing = _take_record(demo, consumers)
         demo.conclude()
 
-    on_step("la demo de reintentos: un evento espera a los consumidores")
-    with Demo(url, folder, scripts) as demo:
+    watcher.on_step("la demo de reintentos: un evento espera a los consumidores")
+    with Demo(url, project, watcher) as demo:
         demo.finish(SETUP)
         observed.after_setup = demo.sandbox.declared.build_topology()
         demo.finish(PUBLISHER, "--level", "2", *USER)
         consumers = demo.listen(*CONSUMERS)
         demo.wait_until_quiet(consumers)
-        on_step(f"tres eventos fallan, con los retardos divididos por {TTL_DIVISOR}")
+        watcher.on_step(f"tres eventos fallan, con los retardos divididos por {TTL_DIVISOR}")
         demo.finish(SIMULATOR, "--count", str(FAILING_EVENTS))
         _wait_for_retries(demo, consumers)
         for run in consumers:
@@ -156,7 +153,7 @@ def _wait_for_retries(demo: Demo, consumers: list[Run]) -> None:
             waits.append(RECOVERY_S)  # Its consumer may be connecting again.
         return idle_s(going_on, started_at) > max(waits, default=0) + QUIET_S
 
-    wait_until(have_ended, MAX_RETRIES_S, RETRIES_POLL_S)
+    demo.wait_until(have_ended, MAX_RETRIES_S, RETRIES_POLL_S)
 
 
 def _wait_for_reader(reader: Run, record: Record) -> None:

@@ -1,12 +1,14 @@
 """Make one project's row of the checklist."""
 
-from collections.abc import Callable, Iterator
-from dataclasses import dataclass, field
+from collections.abc import Iterator
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 
-from tools.judge.checklist import columns, demos, projects
+from tools.judge.checklist import columns, demos, division, projects
 from tools.judge.checklist.cells import NO, UNCHECKED, YES, Cell
-from tools.judge.checklist.runs import TIMEOUT_S
+from tools.judge.checklist.download import open_download
+from tools.judge.checklist.projects import Project
+from tools.judge.checklist.runs import TIMEOUT_S, Watcher
 
 ITEMS = tuple(column.name for column in columns.COLUMNS)
 COLUMNS = "estudiante", *ITEMS, "síes", UNCHECKED, "motivos"
@@ -43,18 +45,24 @@ def is_unedited_row(row: list[str]) -> bool:
     return set(marks) <= {YES, NO, UNCHECKED} and (yeses, unchecked) == counts
 
 
-def check_project(url: str, folder: Path, on_step: Callable[[str], None] = lambda _: None) -> Row:
+def check_project(url: str, folder: Path) -> Row:
+    """Return the row of a folder or a ZIP, taken as one project."""
+    with open_download(folder) as top:
+        project = division.describe(top, top.entries)
+        return make_row(url, replace(project, name=folder.name), Watcher())
+
+
+def make_row(url: str, project: Project, watcher: Watcher) -> Row:
     """Any error becomes the row's reason, so that the other projects are checked."""
+    reason = project.problem
     try:
-        if scripts := projects.find_scripts(folder):
-            observed = demos.play(url, folder, scripts, on_step)
-            cells = {column.name: column.judge(scripts, observed) for column in columns.COLUMNS}
-            remarks = [*projects.list_remarks(folder, scripts), *_list_remarks(observed)]
-            return Row(folder.name, cells, remarks)
-        reason = projects.explain_no_scripts(folder)
+        if project.scripts:
+            observed = demos.play(url, project, watcher)
+            cells = {column.name: column.judge(project, observed) for column in columns.COLUMNS}
+            return Row(project.name, cells, [*project.remarks, *_list_remarks(observed)])
     except Exception as error:
         reason = f"el juez falló con él ({type(error).__name__}: {error}): repite el comando"
-    return Row(folder.name, dict.fromkeys(ITEMS, Cell(UNCHECKED, reason)))
+    return Row(project.name, dict.fromkeys(ITEMS, Cell(UNCHECKED, reason)), project.remarks)
 
 
 def _list_remarks(observed: demos.Observed) -> Iterator[str]:

@@ -5,9 +5,11 @@ Each has its own copy of the project and its own proxy, so every frame has a kno
 
 import sys
 import tempfile
+import threading
 import time
 from collections.abc import Callable, Collection
 from contextlib import ExitStack, closing
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
@@ -17,13 +19,14 @@ from common.exchange import EXCHANGE
 from common.plumbing.parameters import parameters
 from terminal.urls import BrokerUrl, masked
 from tools.brokers.control.sync_channel import SyncChannel
+from tools.judge.checklist.projects import Project
 from tools.judge.hand_in.guard import Guard
 from tools.judge.hand_in.isolation import IsolatedCopy
 from tools.judge.hand_in.launches import list_launches
 from tools.judge.harness.load import LoadMeter
 from tools.judge.harness.program import ProgramUnderTest, find_last_words
 from tools.judge.vhost.sandbox import SharedVhost
-from tools.system.wait import wait_until
+from tools.system.wait import INTERVAL_S, wait_until
 from tools.wire.events import (
     ConsumerStarted,
     Delivered,
@@ -41,6 +44,14 @@ WORK_S = 10  # how much longer a consumer may be silent while it has an event
 RECOVERY_S = 5  # for a consumer to go on after the broker has refused it something
 MAX_KEPT = 3000  # the frames of a script that loops
 MAX_QUOTED = 200  # characters
+
+
+@dataclass(frozen=True)
+class Watcher:
+    """Who waits for the demos. Ctrl-C reaches only the main thread, which then sets `stop`."""
+
+    on_step: Callable[[str], None] = lambda _: None
+    stop: threading.Event = field(default_factory=threading.Event)
 
 
 class Run:
@@ -61,7 +72,7 @@ class Run:
         self.fixed_address_warning = ""
         self.chose_other_exchange_type = False
 
-        self._load = demo.load
+        self._demo = demo
         self.proxy = demo.sandbox.open_proxy(self)
         self.proxy.ttl_divisor = TTL_DIVISOR
         url = demo.sandbox.program_url(self.proxy.port)
@@ -70,7 +81,7 @@ class Run:
         variables = {"RABBITMQ_URL": url, "RETRY_DELAYS": ",".join(map(str, WAITS_S))}
         self._guard = Guard(work, variables)
         # In a student's folder, an ecomarket.py is the student's own.
-        launch = list_launches(demo.scripts[name], demo.folder)[0]._replace(unwanted=frozenset())
+        launch = list_launches(*demo.scripts[name])[0]._replace(unwanted=frozenset())
         self._copy = copy = IsolatedCopy([sys.executable], launch, work, variables, self._guard)
         self.program = ProgramUnderTest(
             [*copy.command, *flags], copy.folder, copy.environment, self.on_message, inherits=False
@@ -120,7 +131,7 @@ class Run:
 
     def wait(self, condition: Callable[[], object] = lambda: False) -> None:
         """Wait for the condition, or for the end of the script."""
-        self.timed_out = not wait_until(lambda: condition() or self.has_ended, TIMEOUT_S)
+        self.timed_out = not self._demo.wait_until(lambda: condition() or self.has_ended, TIMEOUT_S)
 
     def stop(self) -> None:
         """End a script that should have ended by now."""
@@ -147,7 +158,7 @@ class Run:
             return "pide un exchange de un plugin, que el broker del juez no tiene"
         if self.has_crashed and not self.refusal:  # It may lack a package that its author has.
             return f"terminó con un error{self._quote_last_words()}"
-        if self._load.is_overloaded:
+        if self._demo.load.is_overloaded:
             return "se ejecutó con este equipo muy ocupado: repite el comando"
         if self.refusal:
             return ""
@@ -172,10 +183,10 @@ class Run:
 class Demo(ExitStack):
     """One demo, which begins on an empty broker. Leaving its block ends all its scripts."""
 
-    def __init__(self, url: str, folder: Path, scripts: dict[str, Path]) -> None:
+    def __init__(self, url: str, project: Project, watcher: Watcher) -> None:
         super().__init__()
-        self.folder = folder
-        self.scripts = scripts
+        self.scripts = project.scripts
+        self._stop = watcher.stop
         self.runs: list[Run] = []
         self._url = url
         self.load = self.enter_context(closing(LoadMeter()))
@@ -206,9 +217,19 @@ class Demo(ExitStack):
             run.wait(lambda: run.queues or (run.refusal and idle_s([run], 0) > RECOVERY_S))
         return runs
 
+    def wait_until(
+        self, condition: Callable[[], object], timeout_s: float, interval_s: float = INTERVAL_S
+    ) -> bool:
+        """Return whether the condition was met. Raises KeyboardInterrupt if the watcher stops."""
+        stop = self._stop
+        is_met = wait_until(lambda: stop.is_set() or condition(), timeout_s, interval_s)
+        if stop.is_set():
+            raise KeyboardInterrupt
+        return is_met
+
     def wait_until_quiet(self, consumers: Collection[Run]) -> None:
         started_at = time.monotonic()
-        wait_until(lambda: idle_s(consumers, started_at) > QUIET_S, TIMEOUT_S)
+        self.wait_until(lambda: idle_s(consumers, started_at) > QUIET_S, TIMEOUT_S)
         for run in consumers:
             run.timed_out |= idle_s([run], started_at) <= QUIET_S
 

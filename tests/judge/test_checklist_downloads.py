@@ -1,0 +1,326 @@
+"""`grade --checklist`: the rows that a download gets, and what each says of its files."""
+
+import io
+import re
+import tempfile
+import zipfile
+from pathlib import Path
+
+import pytest
+
+from tests.support.checklist import SOLUTION
+from tests.support.paths import ROOT
+from tools.judge.checklist import columns, download
+from tools.judge.checklist.cells import NO, UNCHECKED
+from tools.judge.checklist.demos import Observed
+from tools.judge.checklist.division import NO_SCRIPTS, find_projects
+from tools.judge.checklist.projects import EMAIL, PUBLISHER, READER, SCRIPTS, SETUP, SIMULATOR
+from tools.judge.checklist.twins import remark_on_twins
+
+ANA, LEO = "Ana Gil_1_assignsubmission_file", "Leo Paz_2_assignsubmission_file"
+
+
+def program(author: str) -> str:
+    return f"print({author!r})\n" * 8
+
+
+def scripts(folder: str = "", names=SCRIPTS, author: str = "") -> dict[str, str]:
+    return {folder + name: program(author or folder) for name in names}
+
+
+def copy_of_the_kit(folder: str) -> dict[str, bytes]:
+    names = "kit.py", *SCRIPTS, *(f"soluciones/proyecto/{name}" for name in SCRIPTS)
+    others = f"tests/released/cb83851/{SETUP}", f"tests/test_{SETUP}", "docs/README.md"
+    files = {name: (ROOT / name).read_bytes() for name in names} | dict.fromkeys(others, b"")
+    return {folder + name: content for name, content in files.items()}
+
+
+def zipped(files: dict) -> bytes:
+    with zipfile.ZipFile(stream := io.BytesIO(), "w", zipfile.ZIP_DEFLATED) as archive:
+        for name, content in files.items():
+            archive.writestr(name, content)
+    return stream.getvalue()
+
+
+def contents_of(folder: Path) -> dict[Path, bytes | bool]:
+    return {path: path.is_file() and path.read_bytes() for path in folder.rglob("*")}
+
+
+@pytest.fixture
+def rows_of(tmp_path, monkeypatch):
+    """Return a function that gives the projects of these files, or of this ZIP, by their names.
+
+    It asserts that no file has changed or is left. Each project also gets `authors` and `text`."""
+    (tmp_path / "temporary").mkdir()
+    monkeypatch.setattr(tempfile, "tempdir", str(tmp_path / "temporary"))
+
+    def rows_of(files: dict | bytes) -> dict:
+        top = tmp_path / ("entregas.zip" if isinstance(files, bytes) else "entregas")
+        for name, content in ({"": files} if isinstance(files, bytes) else files).items():
+            (top / name).parent.mkdir(parents=True, exist_ok=True)
+            if name.endswith("/"):
+                (top / name).mkdir()
+            else:
+                (top / name).write_bytes(content.encode() if isinstance(content, str) else content)
+        before = contents_of(tmp_path)
+        with download.open_download(top) as tree:
+            projects = find_projects(tree, top.name)
+            remark_on_twins(projects)
+            for project in projects:
+                assert all(file.is_relative_to(root) for file, root in project.scripts.values())
+                texts = (each.file.read_text("utf-8") for each in project.scripts.values())
+                found = (re.match(r"print\('(.*)'\)", text) for text in texts)
+                project.authors = {each[1] if each else "kit" for each in found}
+                project.text = " | ".join([project.problem, *project.remarks])
+        assert contents_of(tmp_path) == before
+        return {project.name: project for project in projects}
+
+    return rows_of
+
+
+def counts_of(rows: dict) -> dict[str, int]:
+    return {name: len(project.scripts) for name, project in rows.items()}
+
+
+# ---------------------------------------------------------------- which rows
+
+LAYOUTS = {
+    "a project with a subfolder": (
+        scripts(names=[PUBLISHER]) | scripts("scripts/", [SIMULATOR]) | {"docs/a.md": ""},
+        {"entregas": 2},
+    ),
+    "a project in two folders": (
+        scripts("publicar/", [PUBLISHER]) | scripts("consumir/", [EMAIL]) | {"mq.py": ""},
+        {"entregas": 2},
+    ),
+    "one student": (scripts("ana/", [PUBLISHER]), {"ana": 1}),
+    "students without scripts": (
+        {
+            "ana/a.py": "",
+            "leo.zip": "",
+            "eva/": "",
+            "notas.txt": "",
+            "__MACOSX/a": "",
+            ".git/a": "",
+        },
+        {".": 0, "ana": 0, "eva": 0, "leo.zip": 0},
+    ),
+    "only one has scripts": (
+        scripts("tarea/ana/src/") | {"tarea/leo/informe.pdf": "", "tarea/eva.pdf": ""},
+        {"tarea/ana": 7, "tarea/eva.pdf": 0, "tarea/leo": 0},
+    ),
+    "gh classroom": (
+        scripts("p-submissions/p-ana/", SCRIPTS[1:]) | scripts("p-submissions/p-leo/"),
+        {"p-submissions/p-ana": 6, "p-submissions/p-leo": 7},
+    ),
+    "one loose script beside students": (
+        scripts(names=[SETUP]) | scripts("ana/", [EMAIL]) | scripts("leo/src/", [EMAIL]),
+        {".": 1, "ana": 1, "leo": 1},
+    ),
+    "a loose project beside a student": (
+        scripts(names=SCRIPTS[1:]) | scripts("scripts/", SCRIPTS[:1]) | scripts("ana/"),
+        {".": 7, "ana": 7},
+    ),
+    "copies beside the only script": (
+        {f"{folder}{PUBLISHER}": "" for folder in ("", "antes/", "copia/")},
+        {".": 1, "antes": 1, "copia": 1},
+    ),
+    "two versions": (
+        scripts("ana/entrega1/") | scripts("ana/entrega2/") | {"ana/README.md": "", "leo/": ""},
+        {"ana": 0, "ana/entrega1": 7, "ana/entrega2": 7, "leo": 0},
+    ),
+    "two unchanged copies of the kit in a group": (
+        copy_of_the_kit("A/ana/") | copy_of_the_kit("A/leo/") | {"B/": ""},
+        {"A/ana": 7, "A/leo": 7, "B": 0},
+    ),
+    "a virtual environment": (
+        scripts("ana/")
+        | scripts("leo/")
+        | {"v/pyvenv.cfg": "", f"v/lib/site-packages/{SETUP}": ""},
+        {"ana": 7, "leo": 7},
+    ),
+    "Moodle": (
+        zipped(
+            {f"{ANA}/p.zip": zipped(scripts("p/") | {f"__MACOSX/p/._{SETUP}": ""})}
+            | scripts(f"{LEO}/")
+            | {"Eva/informe.pdf": "", "Sol/.git/HEAD": ""}
+        ),
+        {ANA: 7, "Eva": 0, LEO: 7, "Sol": 0},
+    ),
+    "Teams": (
+        zipped(scripts("Work/Ana/p/Version 1/") | scripts("Work/Leo/p/Version 1/")),
+        {"Work/Ana": 7, "Work/Leo": 7},
+    ),
+    "a student's own ZIP": (zipped(scripts()), {"entregas.zip": 7}),
+}
+
+
+@pytest.mark.parametrize("files, expected", LAYOUTS.values(), ids=LAYOUTS)
+def test_each_student_gets_a_row_with_the_scripts_of_one_folder(rows_of, files, expected):
+    rows = rows_of(files)
+    assert [*counts_of(rows).items()] == [*expected.items()]
+    assert all(
+        NO_SCRIPTS in row.text or "dañado" in row.text or row.scripts for row in rows.values()
+    )
+    for name, row in rows.items():
+        if name not in (".", "entregas"):
+            assert len(row.authors) <= 1
+
+
+@pytest.mark.windows(reason="it has accents in paths")
+def test_the_rows_are_in_the_order_of_spanish(rows_of):
+    names = ["Álvaro", "ana López_9", "Ana López Gil_1", "Muzo", "Nuria", "N\u0303ico", "Óscar"]
+    names[3:3] = "Munt", "Muñoz"
+    assert [*rows_of({f"{name}/": "" for name in names})] == names
+
+
+def test_a_folder_that_is_a_link_gets_a_row_and_is_not_followed(rows_of, tmp_path):
+    (tmp_path / "entregas").mkdir()
+    (tmp_path / "entregas" / "leo").symlink_to(SOLUTION)
+    rows = rows_of(scripts("ana/"))
+    assert counts_of(rows) == {"ana": 7, "leo": 0} and "es un enlace" in rows["leo"].problem
+
+
+# ---------------------------------------------------------------- which scripts
+
+
+def test_of_namesakes_that_of_the_fuller_folder_runs_and_the_other_is_named(rows_of):
+    ana = rows_of(scripts("ana/", [SETUP]) | scripts("ana/v2/") | {"leo/": ""})["ana"]
+    assert ana.authors == {"ana/v2/"} and f"no se ejecutó: {SETUP}" in ana.remarks
+
+
+def test_of_namesakes_in_equal_folders_the_higher_one_runs(rows_of):
+    files = scripts("ana/a/b/", SCRIPTS[:3]) | scripts("ana/z/", SCRIPTS[2:5]) | {"leo/": ""}
+    assert rows_of(files)["ana"].remarks[2] == f"no se ejecutó: a/b/{SCRIPTS[2]}"
+
+
+def test_in_a_copy_of_the_kit_the_students_script_runs_before_the_kits(rows_of):
+    (row,) = rows_of(
+        copy_of_the_kit("") | scripts("mio/", [EMAIL]) | scripts("tests/", [READER])
+    ).values()
+    assert row.authors == {"mio/", "tests/", "kit"} and "no se ejecutó" not in row.text
+    assert f"copia sin cambios del kit: {PUBLISHER}" in row.text
+
+
+def test_the_solution_in_a_copy_of_the_kit_never_runs_and_is_named_if_it_differs(rows_of):
+    changed = f"soluciones/proyecto/{SETUP}"
+    (row,) = rows_of(copy_of_the_kit("") | {changed: program("ana")}).values()
+    assert row.authors == {"kit"} and f"no se ejecutó: {changed}" in row.remarks
+
+
+def test_who_has_no_script_in_a_group_with_one_project_is_named(rows_of):
+    rows = rows_of(scripts("A/ana/") | scripts("B/mañana/sol/") | {"B/mañana/luz/a.pdf": ""})
+    assert "sin scripts: mañana/luz" in rows["B"].remarks and "sin scripts" not in rows["A"].text
+
+
+def test_the_loose_scripts_of_a_flat_download_are_named_and_not_run(rows_of):
+    files = scripts(f"{ANA}_") | scripts(f"{LEO}_")
+    (row,) = rows_of(zipped(files)).values()
+    assert not row.scripts and "nombre exacto" in row.problem
+    assert all(name in row.text for name in files)
+
+
+@pytest.mark.parametrize("other", ["email_consumer_simple (1).py", f"{EMAIL}.txt", f"test_{EMAIL}"])
+def test_a_script_under_another_name_is_not_run_and_its_cells_name_the_file(rows_of, other):
+    present = {*SCRIPTS} - {EMAIL, READER}
+    (row,) = rows_of(scripts(names=present) | {other: ""}).values()
+    assert {*row.scripts} == present and f"no se ejecutó: {other}" in row.remarks
+    of_email = [column for column in columns.COLUMNS if EMAIL in column.scripts]
+    cells = {column.name: column.judge(row, Observed()) for column in of_email}
+    assert cells.pop("archivos") == cells.pop("DLQ") == (NO, f"falta {READER} (punto 7)")
+    assert all(cell.mark == UNCHECKED and other in cell.reason for cell in cells.values())
+
+
+# ---------------------------------------------------------------- ZIP
+
+
+@pytest.mark.parametrize("folder", ["", "p/"])
+def test_a_zip_that_is_extracted_beside_itself_is_only_named(rows_of, folder):
+    files = {"ana/p.zip": zipped(scripts(author="ana")), "leo/": ""}
+    rows = rows_of(files | scripts(f"ana/{folder}", author="ana"))
+    assert counts_of(rows) == {"ana": 7, "leo": 0} and "aparte: p.zip" in rows["ana"].text
+
+
+def test_a_zip_whose_extracted_script_has_changed_keeps_its_row(rows_of):
+    files = {"ana.zip": zipped(scripts(author="ana"))} | scripts("ana/", author="ana")
+    assert counts_of(rows_of(files | scripts("ana/", [SETUP]))) == {"ana": 7, "ana.zip": 7}
+
+
+def test_a_zip_with_a_classmates_scripts_keeps_its_row(rows_of):
+    files = {"leo.zip": zipped(scripts(author="ana"))} | scripts("ana/", author="ana")
+    assert "igual que en ana: los siete scripts" in rows_of(files)["leo.zip"].remarks
+
+
+@pytest.mark.windows(reason="it has other separators")
+def test_no_member_lands_outside_and_a_backslash_divides_a_name(rows_of):
+    outside = {f"{start}{SETUP}": "" for start in ("../../../fuera/", "/fuera/", "..\\..\\fuera\\")}
+    assert counts_of(rows_of(zipped(scripts("ana\\") | scripts("leo\\") | outside))) == {
+        "ana": 7,
+        "fuera": 1,
+        "leo": 7,
+    }
+
+
+def test_a_name_that_windows_has_packed_keeps_its_accents(rows_of):
+    content = zipped(scripts("Mu#oz/") | scripts("leo/")).replace(
+        b"Mu#oz/", "Muñoz/".encode("cp850")
+    )
+    assert [*rows_of(content)] == ["leo", "Muñoz"]
+
+
+@pytest.mark.parametrize(
+    "name, content, words",
+    [
+        ("p.zip", zipped(scripts())[:-100], "dañado"),
+        ("p.zip", zipped({SETUP: program("a")}).replace(b".py+", b".py\xff", 1), "dañado"),
+        (
+            "p.zip",
+            re.sub(rb"(?s)(PK\x01\x02....)\x00", b"\\1\x01", zipped(scripts())),
+            "contraseña",
+        ),
+        ("p.rar", b"Rar!", "extráelo"),
+        ("p.7z", b"7z", "extráelo"),
+        ("p.zip", zipped({"a.zip": zipped({"b.zip": zipped({"c.zip": zipped({})})})}), "3 ZIP"),
+        ("p.zip", zipped({"a/" * 60 + SETUP: ""}), "50 carpetas"),
+    ],
+    ids=["cut", "changed", "encrypted", "rar", "7z", "nested archives", "nested folders"],
+)
+def test_what_cannot_be_read_gets_its_cause_and_stops_no_other_row(rows_of, name, content, words):
+    rows = rows_of({f"ana/{name}": content, f"leo/{name}": content} | scripts("leo/"))
+    assert counts_of(rows) == {"ana": 0, "leo": 7}
+    assert all(name in row.text and words in row.text for row in rows.values())
+
+
+@pytest.mark.parametrize("limit, value", [("MAX_UNPACKED_FILES", 20), ("MAX_UNPACKED_GB", 1e-5)])
+def test_the_limit_is_for_all_archives_and_a_virtual_environment_does_not_count(
+    rows_of, monkeypatch, limit, value
+):
+    monkeypatch.setattr(download, limit, value)
+    environment = {f".venv/{number}": "x" * 1000 for number in range(30)}
+    large = {f"datos/{number}": "x" * 500 for number in range(10)}
+    archives = {"ana.zip": scripts() | environment, "eva.zip": large, "leo.zip": large}
+    rows = rows_of({name: zipped(files) for name, files in archives.items()})
+    assert len(rows["ana.zip"].scripts) == 7
+    assert ["demasiado grande" in row.text for row in rows.values()] == [False, False, True]
+
+
+# ---------------------------------------------------------------- who shares a script
+
+
+def test_both_rows_name_a_shared_script_whatever_its_layout_and_docstrings(rows_of):
+    disguised = '"""Mío."""\r\n# Mío.\r\n' + program("ana/").replace("(", "( ").replace("'", '"')
+    rows = rows_of(
+        scripts("ana/") | scripts("eva/") | scripts("leo/") | {f"leo/{EMAIL}": disguised}
+    )
+    assert [row.remarks for row in rows.values()] == [
+        [f"igual que en leo: {EMAIL}"],
+        [],
+        [f"igual que en ana: {EMAIL}"],
+    ]
+
+
+def test_a_script_that_is_tiny_or_broken_or_given_by_the_kit_is_nobodys_twin(rows_of):
+    shared = {SETUP: "import mq\nmq.main()", READER: program("a") + "("}
+    shared |= {EMAIL: (ROOT / EMAIL).read_bytes(), PUBLISHER: (SOLUTION / PUBLISHER).read_bytes()}
+    rows = rows_of({f"{who}/{name}": shared[name] for who in ("ana", "leo") for name in shared})
+    assert counts_of(rows) == {"ana": 4, "leo": 4} and "igual" not in rows["ana"].text
