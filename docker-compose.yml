@@ -137,7 +137,7 @@ services:
   # Un servidor de correo que no envía nada y lo enseña todo en http://localhost:8025
   #   docker compose --profile mailpit up -d --wait    y en .env  SMTP_URL=smtp://127.0.0.1:1025
   mailpit:
-    image: axllent/mailpit:v1.31.3
+    image: axllent/mailpit:v1.35.2
     profiles: [mailpit]
     environment:
       MP_SMTP_DISABLE_RDNS: "1"
