@@ -37,6 +37,8 @@ from tools.brokers.private.class_listener import MAX_CLASS_MESSAGE_BYTES
 from tools.brokers.vhosts import isolated_url
 from tools.classroom import access, accounts, network, passwords, roster, status, store
 from tools.classroom.definitions import MAX_CONNECTIONS, MAX_QUEUES, SIZE_POLICY
+from tools.classroom.roster.names import Person
+from tools.classroom.roster.rows import SAMPLE_LINES, CsvRow, InvalidRoster
 from tools.system import dotenv_file
 from tools.system.ports import can_connect, free_port
 
@@ -131,7 +133,7 @@ def test_a_list_is_read_as_schools_export_it(content, tmp_path):
 def test_what_is_no_list_is_told_in_one_sentence(content, words, tmp_path):
     file = tmp_path / "alumnos.csv"
     file.write_bytes(content if isinstance(content, bytes) else content.encode())
-    with pytest.raises(roster.InvalidRoster) as told:
+    with pytest.raises(InvalidRoster) as told:
         roster.read_names(file)
     assert words in str(told.value) and "\n" not in str(told.value)
 
@@ -150,7 +152,7 @@ def test_what_is_no_list_is_told_in_one_sentence(content, words, tmp_path):
 def test_a_list_whose_encoding_is_ambiguous_is_refused_with_the_way_out(content, tmp_path):
     file = tmp_path / "alumnos.csv"
     file.write_bytes(content)
-    with pytest.raises(roster.InvalidRoster, match=r"^La línea 2 de alumnos\.csv .*«CSV UTF-8»"):
+    with pytest.raises(InvalidRoster, match=r"^La línea 2 de alumnos\.csv .*«CSV UTF-8»"):
         roster.read_names(file)
 
 
@@ -166,11 +168,13 @@ def test_a_list_far_past_the_limit_is_refused_without_parsing_its_rest(form, tmp
     names = islice(map("".join, product(ascii_lowercase, repeat=4)), 20_000)
     lines[at:at] = [lines[at].replace("Íñigo", f"Z{name}") for name in names]
     (tmp_path / "alumnos.csv").write_text("\n".join(lines), encoding=encoding)
-    parsed, line = [], roster.CsvRow
-    monkeypatch.setattr(roster, "CsvRow", lambda *row: parsed.append(row) or line(*row))
-    with pytest.raises(roster.InvalidRoster, match="hay 201 nombres o más"):
+    parsed, line = [], CsvRow
+    monkeypatch.setattr(
+        "tools.classroom.roster.rows.CsvRow", lambda *row: parsed.append(row) or line(*row)
+    )
+    with pytest.raises(InvalidRoster, match="hay 201 nombres o más"):
         roster.read_names(tmp_path / "alumnos.csv")
-    assert len(parsed) < 2 * roster.SAMPLE_LINES
+    assert len(parsed) < 2 * SAMPLE_LINES
 
 
 def test_each_line_that_is_left_out_is_named(tmp_path, capsys):
@@ -193,7 +197,7 @@ def test_two_rows_of_one_name_are_one_person_only_with_one_address(tmp_path):
 
 
 def test_no_student_gets_the_user_name_of_the_courses_login():
-    [student], _ = accounts.assign_accounts([roster.Person("User", "User")], [], set())
+    [student], _ = accounts.assign_accounts([Person("User", "User")], [], set())
     assert student.user == "user-2"
 
 
@@ -205,7 +209,7 @@ def test_a_first_student_called_lista_is_no_title(tmp_path):
 
 def test_two_of_one_name_are_two_users_and_no_user_is_somebody_elses():
     people = [
-        roster.Person(name, name)
+        Person(name, name)
         for name in ("Ana Gil", "Ana Gil", "Íñigo O'Brien", "王伟", "Profe", "Clase", "Eva")
     ]
     students, left = accounts.assign_accounts(people, [], {"eva"})
@@ -224,7 +228,7 @@ def test_two_of_one_name_are_two_users_and_no_user_is_somebody_elses():
 
 @pytest.mark.parametrize("known, new", [("José Gil", "Jose Gil"), ("王伟", "李娜")])
 def test_who_is_new_gets_nobodys_account_also_above_them_in_the_list(known, new):
-    first, second = (roster.Person(name, name) for name in (new, known))
+    first, second = (Person(name, name) for name in (new, known))
     [before], _ = accounts.assign_accounts([second], [], set())
     students, _ = accounts.assign_accounts([first, second], [before], set())
     assert [student.name for student in students] == [new, known] and students[1] == before

@@ -4,7 +4,8 @@ from itertools import permutations
 
 import pytest
 
-from tools.classroom.roster import InvalidRoster, read_names
+from tools.classroom.roster import read_names
+from tools.classroom.roster.rows import InvalidRoster
 
 SIBLINGS = ["Ana María López García", "Íñigo López García"]
 GITHUB = "identifier,github_username,github_id,name"

@@ -2,7 +2,8 @@
 
 import pytest
 
-from tools.classroom.roster import InvalidRoster, read_names
+from tools.classroom.roster import read_names
+from tools.classroom.roster.rows import InvalidRoster
 
 
 @pytest.fixture

@@ -11,7 +11,7 @@ from dotenv import dotenv_values
 from terminal import config
 from terminal.text_files import MAX_BYTES, FileTooLarge, UnreadableText, read_text, require_readable
 from tests.support.settings import replace_folder
-from tools.classroom import roster
+from tools.classroom.roster.rows import InvalidRoster, read_roster_text
 from tools.system import dotenv_file, own_files, shell
 
 pytestmark = pytest.mark.windows(reason="editors and shells of Windows write other encodings")
@@ -132,6 +132,6 @@ def test_a_huge_file_is_no_env_file_no_class_list_and_no_file_of_the_kit(file, t
         stream.truncate(MAX_BYTES + 1)
     with pytest.raises(config.ConfigError, match=r"\.env ocupa más de 1 MB"):
         config.load()
-    with pytest.raises(roster.InvalidRoster, match="ocupa más de 10 MB"):
-        roster._read_roster_text(file)
+    with pytest.raises(InvalidRoster, match="ocupa más de 10 MB"):
+        read_roster_text(file)
     assert not own_files.is_safe_to_overwrite(file, tmp_path, has_kit_format=lambda _: True)

@@ -10,7 +10,7 @@ from terminal.config import CLASS_VHOST
 from terminal.config import TEACHER as TEACHER
 from terminal.urls import BrokerUrl
 from tools.classroom.passwords import generate_password
-from tools.classroom.roster import Person
+from tools.classroom.roster.names import Person
 
 RESERVED_USER_NAMES = {TEACHER, CLASS_VHOST, "guest", "user"}  # user is the course's login
 

@@ -22,7 +22,7 @@ from tools.classroom.definitions import (
 )
 from tools.classroom.passwords import generate_password
 from tools.classroom.progress import with_progress
-from tools.classroom.roster import Person
+from tools.classroom.roster.names import Person
 from tools.classroom.sheet import render_credentials_sheet
 from tools.classroom.store import Classroom
 

@@ -15,7 +15,7 @@ from terminal.config import ROOT
 from terminal.config.flags import SETTINGS
 from terminal.usage import parse_with_hints, wrong_usage
 from tools import VERSION
-from tools.classroom.roster import MAX_STUDENTS
+from tools.classroom.roster.repeats import MAX_STUDENTS
 
 BENCH_PARTS = (
     "publish, apart, threads, distant, consume, outbox, work, flow, letters, latency,"

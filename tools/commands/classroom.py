@@ -21,7 +21,7 @@ from tools.classroom.access import ClassroomBroker
 from tools.classroom.accounts import Student, distinct_names
 from tools.classroom.contents import count_messages
 from tools.classroom.provisioning import ClassroomResources
-from tools.classroom.roster import Person
+from tools.classroom.roster.names import Person
 from tools.classroom.status import StudentStatus
 from tools.classroom.store import Classroom
 

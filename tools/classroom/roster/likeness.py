@@ -1,0 +1,90 @@
+"""Decide whether two ways to write a name are about one person."""
+
+import re
+from difflib import SequenceMatcher
+from itertools import pairwise
+
+from tools.classroom.roster.names import (
+    PARTICLES,
+    REMARK,
+    is_written_name,
+    normalize,
+    spell,
+    spell_half,
+)
+from tools.classroom.roster.titles import is_label
+
+POSSESSIVE = re.compile(r"\w['\u2019]s\b")  # «Ana's iPhone»
+MIN_LIKENESS = 0.75  # of two spellings of one surname, such as «Müller» and «Mueller»
+
+
+def holds_the_other(one: str, other: str) -> bool:
+    ours, theirs = set(spell(one)), set(spell(other))
+    return ours <= theirs or theirs <= ours
+
+
+def yields_to_halves(whole: str, given_text: str, surnames_text: str) -> bool:
+    """Return whether the halves replace the name that a meeting showed.
+
+    That name stays if it begins with the given name and has the surname, or the other way round.
+    """
+    shown = REMARK.sub("", whole)
+    given, surnames = spell_half(given_text), spell_half(surnames_text)
+    if not given or is_label(shown):
+        return False
+    words = spell(shown)
+    has_owner = ("de", given[0]) in pairwise(words) and words[0] != given[0]  # «Moto de Ana»
+    if has_owner or POSSESSIVE.search(shown) or not (words and is_written_name(shown)):
+        return True
+    if not surnames:
+        return len(words) == 1 and not _has_a_word_of(words, given)
+    if "".join(words) in ("".join(given + surnames), "".join(surnames + given)):
+        return False  # Some scripts write no space between the two.
+    first, *rest = words
+    if words[: len(surnames)] == surnames and set(given) & set(rest):
+        return False
+    others = [word for word in rest if word not in given or word in surnames]
+    return not (_has_a_word_of([first], given) and _has_a_word_of(others, surnames))
+
+
+def _has_a_word_of(words: list[str], half: list[str]) -> bool:
+    """Return whether a word of the half is among the words, in any spelling or as an initial."""
+    real = [word for word in half if word not in PARTICLES] or half
+    return any(
+        _is_same_surname(word, other) or word[0] == other
+        for word in (*words, "".join(words))
+        for other in (*real, "".join(half))
+        if word
+    )
+
+
+def begins_with(whole: str, given: str) -> bool:
+    words = spell(given)
+    return bool(words) and spell(whole)[: len(words)] == words
+
+
+def names_somebody_else(whole: str, given: str, surnames: str) -> bool:
+    """Return whether a full name has other words in place of the surnames, in any spelling.
+
+    Only Latin letters are compared. An initial or «N/A» says too little to disagree.
+    """
+    whole, surnames = REMARK.sub("", whole), REMARK.sub("", surnames)
+    if not (is_written_name(whole) and is_written_name(surnames)) or is_label(whole):
+        return False
+    ours, theirs, known = (normalize(text.casefold()).split() for text in (whole, surnames, given))
+    others = [word for word in ours if word not in known]
+    real = [word for word in theirs if len(word) > 1 and word not in PARTICLES]
+    if not (others and real) or set(real) & set(ours):
+        return False
+    return not any(
+        _is_same_surname(one, other)
+        for one in (*others, "".join(others))
+        for other in (*real, "".join(theirs))
+    )
+
+
+def _is_same_surname(one: str, other: str) -> bool:
+    """One may have another spelling, or the second surname joined to it, as «GilMora» has."""
+    shorter, longer = sorted((one, other), key=len)
+    is_start = len(shorter) > 2 and longer.startswith(shorter)
+    return is_start or SequenceMatcher(None, one, other).ratio() >= MIN_LIKENESS
