@@ -172,6 +172,48 @@ def test_name_columns_that_disagree_are_refused_in_any_order(tmp_path, header, r
 
 
 @pytest.mark.parametrize(
+    "row",
+    [
+        "Juan Paz Rey;Juan;López Gil",
+        "Paz Rey, Juan;Juan;López Gil",
+        "Juan Hzed.;Juan;Hernández",  # the letters are in another order
+        "Juan Ndez.;Juan;Hernández",  # the initial is missing
+        "Juan de Paz;Juan;Delgado",
+        "Juan L. Paz Rey;Juan;López Gil",
+        "José Mª Paz Rey;José;Martínez Gil",
+        "Juan Sanz Rey;Juan;Sánchez Gil",
+        "Pedro Sanz;Juan;Sánchez",
+    ],
+)
+def test_a_relative_with_other_surnames_does_not_replace_the_student(tmp_path, row):
+    for lines in in_every_order("Nombre completo;Nombre;Apellidos", row):
+        with pytest.raises(InvalidRoster, match=r"^La línea 2 .* que no coinciden: corrige"):
+            names_in(tmp_path, *lines)
+
+
+@pytest.mark.parametrize(
+    "row",
+    [
+        "Ana Gª;Ana;García",
+        "Ana G.ª Hdez.;Ana;García Hernández",
+        "Ana Fdez.Glez.;Ana;Fernández González",
+        "ANA FDEZ Y GLEZ;Ana;Fernández González",
+        "Ana E.;Ana;Espinosa Gil",
+        "Ana Fdez. Mtz.;Ana;Fernández-Díez Martínez",
+        "Ana de la Fte.;Ana;de la Fuente",
+        "Ana María Hdez. Mora;Ana;Hernández",
+        "Ana Glez.;Ana;Hernández González",
+        "Ana Hernández;Ana;Hdez.",
+        "Fco. Hdez.;Francisco;Hernández",
+        "Hdez. Gª Ana;Ana;Hernández García",
+    ],
+)
+def test_a_surname_may_be_its_initial_and_later_letters_in_their_order(tmp_path, row):
+    for lines in in_every_order("Nombre completo;Nombre;Apellidos", row):
+        assert names_in(tmp_path, *lines) == [row.partition(";")[0]]
+
+
+@pytest.mark.parametrize(
     "header, row, name",
     [
         ("Nombre (nombre original);Nombre;Apellido;Salida", "Ana Gil (iPad);Ana;Gil;5", "Ana Gil"),
@@ -190,6 +232,7 @@ def test_name_columns_that_disagree_are_refused_in_any_order(tmp_path, header, r
         ("Alumno;Nombre;Apellidos", "Ana Mørk;Ana;Moerk", "Ana Mørk"),
         ("Alumno;Nombre;Apellidos", "Ali Kılıç;Ali;Kilic", "Ali Kılıç"),
         ("Alumno;Nombre;Apellidos", "Minh Do;Minh;Do", "Minh Do"),
+        ("Alumno;Nombre;Apellidos", "Do, Minh;Minh;Do García", "Minh Do"),
         ("Alumno;Nombre;Apellidos", "Wei Wang;伟;王", "Wei Wang"),
         ("Alumno;Nombre;Apellidos", "Priya;Priya;Sin apellido", "Priya"),
         ("Alumno;Nombre;Apellidos", "Ana O'Brien;ANA;OBRIEN", "Ana O'Brien"),

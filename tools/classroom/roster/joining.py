@@ -19,7 +19,6 @@ from tools.classroom.roster.columns import (
     repeated_columns,
 )
 from tools.classroom.roster.likeness import (
-    begins_with,
     holds_the_other,
     names_somebody_else,
     yields_to_halves,
@@ -84,8 +83,7 @@ def extract_full_name(line: CsvRow, header: CsvRow, given_is_whole: bool) -> str
     # A full name says which of the halves are the student's.
     _require_one_person(line, header, {FULL_NAME} if whole else {GIVEN, SURNAMES})
     if whole:
-        may_disagree = has_surname and not begins_with(whole, given)
-        if may_disagree and names_somebody_else(whole, given, surnames):
+        if has_surname and names_somebody_else(whole, given, surnames):
             raise build_line_error(line, "", COLUMNS_DISAGREE)
         labels_of_whole = (cell for cell in header.cells if column_kind(cell) == FULL_NAME)
         says_whole = any(SAYS_WHOLE.search(cell.lower()) for cell in labels_of_whole)

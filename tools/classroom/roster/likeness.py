@@ -5,6 +5,7 @@ from difflib import SequenceMatcher
 from itertools import pairwise
 
 from tools.classroom.roster.names import (
+    FILLER,
     PARTICLES,
     REMARK,
     is_written_name,
@@ -15,6 +16,9 @@ from tools.classroom.roster.names import (
 from tools.classroom.roster.titles import is_label
 
 POSSESSIVE = re.compile(r"\w['\u2019]s\b")  # «Ana's iPhone»
+# A particle, or the rest of a compound name. Before a full stop, «E» is an initial.
+MINOR_WORD = re.compile(rf"\b({'|'.join(PARTICLES)}) |-\w+", re.IGNORECASE)
+FULL_STOP = re.compile(r"\.(?![ªº])")  # It ends a word in «Hdez.Gil», but not in «G.ª».
 MIN_LIKENESS = 0.75  # of two spellings of one surname, such as «Müller» and «Mueller»
 
 
@@ -33,8 +37,7 @@ def yields_to_halves(whole: str, given_text: str, surnames_text: str) -> bool:
     if not given or is_label(shown):
         return False
     words = spell(shown)
-    has_owner = ("de", given[0]) in pairwise(words) and words[0] != given[0]  # «Moto de Ana»
-    if has_owner or POSSESSIVE.search(shown) or not (words and is_written_name(shown)):
+    if _names_an_owner(shown, given) or not (words and is_written_name(shown)):
         return True
     if not surnames:
         return len(words) == 1 and not _has_a_word_of(words, given)
@@ -45,6 +48,13 @@ def yields_to_halves(whole: str, given_text: str, surnames_text: str) -> bool:
         return False
     others = [word for word in rest if word not in given or word in surnames]
     return not (_has_a_word_of([first], given) and _has_a_word_of(others, surnames))
+
+
+def _names_an_owner(shown: str, given: list[str]) -> bool:
+    """Return whether this is a name such as «Moto de Ana» or «Ana's iPhone»."""
+    words = spell(shown)
+    follows_de = ("de", given[0]) in pairwise(words) and words[0] != given[0]
+    return follows_de or bool(POSSESSIVE.search(shown))
 
 
 def _has_a_word_of(words: list[str], half: list[str]) -> bool:
@@ -58,29 +68,60 @@ def _has_a_word_of(words: list[str], half: list[str]) -> bool:
     )
 
 
-def begins_with(whole: str, given: str) -> bool:
-    words = spell(given)
-    return bool(words) and spell(whole)[: len(words)] == words
-
-
 def names_somebody_else(whole: str, given: str, surnames: str) -> bool:
     """Return whether a full name has other words in place of the surnames, in any spelling.
 
-    Only Latin letters are compared. An initial or «N/A» says too little to disagree.
+    Only Latin letters are compared. An initial or a filler says too little to disagree.
     """
     whole, surnames = REMARK.sub("", whole), REMARK.sub("", surnames)
     if not (is_written_name(whole) and is_written_name(surnames)) or is_label(whole):
+        return False
+    if FILLER.fullmatch(surnames) or _abbreviates_the_surnames(whole, given, surnames):
         return False
     ours, theirs, known = (normalize(text.casefold()).split() for text in (whole, surnames, given))
     others = [word for word in ours if word not in known]
     real = [word for word in theirs if len(word) > 1 and word not in PARTICLES]
     if not (others and real) or set(real) & set(ours):
         return False
+    if spell(whole)[-1] in theirs:  # At the end of a name, «Do» is a surname and no particle.
+        return False
     return not any(
         _is_same_surname(one, other)
         for one in (*others, "".join(others))
         for other in (*real, "".join(theirs))
     )
+
+
+def _abbreviates_the_surnames(whole: str, given: str, surnames: str) -> bool:
+    """Return whether a full name and its halves agree, with words such as «Hdez.» in either.
+
+    A short word fits many surnames, as «Sanz» fits «Sánchez». So a given name has to agree too,
+    and so has the next surname, where both have one.
+    """
+    ours, known, theirs = map(_main_words, (whole, given, surnames))
+    if not (ours and known) or _names_an_owner(whole, known):
+        return False
+    if _is_abbreviation(ours[0], known[0]):  # «Fco. Hdez.»
+        known.append(ours[0])
+    others = [word for word in ours if word not in known]
+    if others == ours:
+        return False
+    # The full name may have more given names, or only the second surname.
+    alignments = [(others[start:], theirs) for start in range(len(others))]
+    alignments += [(others, theirs[start:]) for start in range(len(theirs))]
+    return any(all(pair) and all(map(_is_abbreviation, *pair)) for pair in alignments)
+
+
+def _main_words(name: str) -> list[str]:
+    """«Ana de la Fte.Sáenz-Díez» -> ana, fte, saenz."""
+    return spell(FULL_STOP.sub(" ", MINOR_WORD.sub("", name)))
+
+
+def _is_abbreviation(one: str, other: str) -> bool:
+    """Return whether either word is the other's initial, and later letters of it in their order."""
+    shorter, longer = sorted((one, other), key=len)
+    letters = iter(longer)
+    return shorter[0] == longer[0] and all(letter in letters for letter in shorter)
 
 
 def _is_same_surname(one: str, other: str) -> bool:
