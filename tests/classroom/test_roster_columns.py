@@ -315,3 +315,34 @@ def test_two_people_under_repeated_labels_are_refused(tmp_path, header, row):
 )
 def test_one_person_under_repeated_labels_is_read(tmp_path, header, row):
     assert names_in(tmp_path, header, row) == ["Ana María Gil Mora"]
+
+
+@pytest.mark.parametrize(
+    "header, row, label",
+    [
+        ("Nombre 1;Apellido 1;Nombre 2;Apellido 2", "Ana;López;Leo;Paz", "Nombre"),
+        ("Nombre 1;Apellido 1;Nombre 2;Apellido 2", "Ana;López;Ana;Paz", "Apellido"),
+        ("APELLIDO1;NOMBRE1;Correo;APELLIDO2;NOMBRE2", "Gil;Ana;a@eco.com;Gil;Leo", "NOMBRE"),
+        ("Nombre;Apellido;Nombre (2);Apellido (2)", "Ana;López;Leo;Paz", "Apellido"),
+        ("Nom;Cognom 1;Nom 2;Cognom 2", "Ana;López;Leo;Paz", "Cognom"),
+    ],
+)
+def test_two_people_under_numbered_labels_are_refused(tmp_path, header, row, label):
+    with pytest.raises(InvalidRoster, match=f"^La línea 2 .* columnas tituladas «{label}»: borra"):
+        names_in(tmp_path, header, row)
+
+
+@pytest.mark.parametrize(
+    "header, row",
+    [
+        ("Nombre;Apellido 1;Apellido 2", "Ana María;Gil;Mora"),
+        ("Nombre 1;Nombre 2;Apellido 1;Apellido 2", "Ana;María;Gil;Mora"),
+        ("Apellido 1;Nombre 1;Nombre 2;Apellido 2", "Gil;Ana;María;Mora"),
+        ("Apellido 1;Nombre;Apellido 2;Nombre del tutor", "Gil;Ana María;Mora;Leo"),
+        ("Nombre;Apellido 1;Apellido 2;Nombre 2", "Ana María;Gil;Mora;Leo"),
+        ("Primer nombre;Primer apellido;Segundo nombre;Segundo apellido", "Ana;Gil;María;Mora"),
+        ("Nombre 1;Apellido 1;Nombre 2;Apellido 2", "Ana María;Gil Mora;;"),
+    ],
+)
+def test_one_person_under_numbered_labels_is_read(tmp_path, header, row):
+    assert names_in(tmp_path, header, row) == ["Ana María Gil Mora"]

@@ -36,6 +36,7 @@ SAYS_WHOLE = re.compile(r"completo|full|apellido|cognom")
 ADULT = re.compile(r"tutor|[pm]adre|acudiente|apoderad|representante|profesor|docente|contacto")
 # The end of a header such as «Nombre del alumno».
 STUDENT_HEADER_SUFFIX = re.compile(r" (de |del |de la )?(alumn[oa]|estudiante)( [oa])?$")
+LABEL_NUMBER = re.compile(r"[\W_]*\d\W*$")  # «Nombre 2», «NOMBRE_2», «Nombre (2)»
 # Several columns of full names are taken for the parents' if their headers have no such word.
 STUDENT_WORD = re.compile(r"alumn|estudiante|student|participante", re.IGNORECASE)
 # Headers of a meeting's attendance report, which has a row for each time that somebody joined.
@@ -94,7 +95,7 @@ def repeated_columns(header: CsvRow) -> list[tuple[int, int]]:
 
     A label may also stand twice for one person, as in «Nombre;Nombre;Apellido;Apellido».
     """
-    kinds, labels = column_kinds(header), [_label(cell) for cell in header.cells]
+    kinds, labels = column_kinds(header), _labels_of_one_person(header)
     given_names = [
         label
         for label in labels
@@ -114,6 +115,21 @@ def repeated_columns(header: CsvRow) -> list[tuple[int, int]]:
         if is_other:
             pairs.append((first, later))
     return pairs
+
+
+def _labels_of_one_person(header: CsvRow) -> list[str]:
+    """Return the labels, without their numbers if these count people.
+
+    They do where a surname stands between two given names, as in «Nombre 1;Apellido 1;Nombre 2».
+    In «Nombre 1;Nombre 2;Apellido 1;Apellido 2» they count the parts of one name.
+    """
+    labels = [_label(cell) for cell in header.cells]
+    bare = [LABEL_NUMBER.sub("", label) for label in labels]
+    for label, stem in zip(labels, bare):
+        between = column_kinds(header)[bare.index(stem) : labels.index(label)]
+        if column_kind(stem) == GIVEN and SURNAMES in between:
+            return bare
+    return labels
 
 
 def count_name_headers(line: CsvRow) -> int:

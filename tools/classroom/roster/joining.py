@@ -7,6 +7,7 @@ from tools.classroom.roster.columns import (
     FULL_NAME,
     GIVEN,
     HEADERS,
+    LABEL_NUMBER,
     SAYS_WHOLE,
     SURNAMES,
     UNKNOWN_COLUMNS,
@@ -104,7 +105,8 @@ def _require_one_person(line: CsvRow, header: CsvRow, kinds: set[str]) -> None:
     for first, later in repeated_columns(header):
         counts = column_kinds(header)[first] in kinds and later < len(line.cells)
         if counts and not holds_the_other(line.cells[first], line.cells[later]):
-            raise build_line_error(line, "", REPEATED_LABEL.format(header.cells[later]))
+            label = LABEL_NUMBER.sub("", header.cells[later])
+            raise build_line_error(line, "", REPEATED_LABEL.format(label))
 
 
 def _repeats_a_half_differently(line: CsvRow, header: CsvRow) -> bool:
