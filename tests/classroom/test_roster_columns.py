@@ -200,6 +200,7 @@ def test_a_relative_with_other_surnames_does_not_replace_the_student(tmp_path, r
         "ANA FDEZ Y GLEZ;Ana;Fernández González",
         "Ana E.;Ana;Espinosa Gil",
         "Ana Fdez. Mtz.;Ana;Fernández-Díez Martínez",
+        "Ana S. E.;Ana;San José El Amrani",
         "Ana de la Fte.;Ana;de la Fuente",
         "Ana María Hdez. Mora;Ana;Hernández",
         "Ana Glez.;Ana;Hernández González",

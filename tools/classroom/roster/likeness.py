@@ -2,7 +2,7 @@
 
 import re
 from difflib import SequenceMatcher
-from itertools import pairwise
+from itertools import pairwise, product
 
 from tools.classroom.roster.names import (
     FILLER,
@@ -16,9 +16,8 @@ from tools.classroom.roster.names import (
 from tools.classroom.roster.titles import is_label
 
 POSSESSIVE = re.compile(r"\w['\u2019]s\b")  # «Ana's iPhone»
-# A particle, or the rest of a compound name. Before a full stop, «E» is an initial.
-MINOR_WORD = re.compile(rf"\b({'|'.join(PARTICLES)}) |-\w+", re.IGNORECASE)
-FULL_STOP = re.compile(r"\.(?![ªº])")  # It ends a word in «Hdez.Gil», but not in «G.ª».
+# One given name or surname: «de la Fuente», «San José», «Sáenz-Díez», «G.ª»
+NAME_PART = re.compile(rf"(?i)(?:(?:{'|'.join(PARTICLES)}|san|santa) )*[^\s.]+(?:\.[ªº]|\.-\w+)?")
 MIN_LIKENESS = 0.75  # of two spellings of one surname, such as «Müller» and «Mueller»
 
 
@@ -98,12 +97,12 @@ def _abbreviates_the_surnames(whole: str, given: str, surnames: str) -> bool:
     A short word fits many surnames, as «Sanz» fits «Sánchez». So a given name has to agree too,
     and so has the next surname, where both have one.
     """
-    ours, known, theirs = map(_main_words, (whole, given, surnames))
+    ours, known, theirs = _divide(whole), spell(given), _divide(surnames)
     if not (ours and known) or _names_an_owner(whole, known):
         return False
-    if _is_abbreviation(ours[0], known[0]):  # «Fco. Hdez.»
-        known.append(ours[0])
-    others = [word for word in ours if word not in known]
+    if _is_abbreviation(ours[0], known[:1]):  # «Fco. Hdez.»
+        known += ours[0]
+    others = [part for part in ours if part[-1] not in known]
     if others == ours:
         return False
     # The full name may have more given names, or only the second surname.
@@ -112,16 +111,23 @@ def _abbreviates_the_surnames(whole: str, given: str, surnames: str) -> bool:
     return any(all(pair) and all(map(_is_abbreviation, *pair)) for pair in alignments)
 
 
-def _main_words(name: str) -> list[str]:
-    """«Ana de la Fte.Sáenz-Díez» -> ana, fte, saenz."""
-    return spell(FULL_STOP.sub(" ", MINOR_WORD.sub("", name)))
+def _divide(name: str) -> list[list[str]]:
+    """Return the words of each given name, and then those of each surname."""
+    surnames, _, given = name.partition(",")
+    return [words for part in NAME_PART.findall(f"{given} {surnames}") if (words := spell(part))]
 
 
-def _is_abbreviation(one: str, other: str) -> bool:
-    """Return whether either word is the other's initial, and later letters of it in their order."""
-    shorter, longer = sorted((one, other), key=len)
-    letters = iter(longer)
-    return shorter[0] == longer[0] and all(letter in letters for letter in shorter)
+def _is_abbreviation(one: list[str], other: list[str]) -> bool:
+    """Return whether either has the other's initial, and later letters of it in their order.
+
+    «de la Fuente» may be «D.» or «Fte.».
+    """
+    for pair in product(("".join(one), one[-1]), ("".join(other), other[-1])):
+        shorter, longer = sorted(pair, key=len)
+        letters = iter(longer)
+        if shorter[0] == longer[0] and all(letter in letters for letter in shorter):
+            return True
+    return False
 
 
 def _is_same_surname(one: str, other: str) -> bool:
