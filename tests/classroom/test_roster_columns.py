@@ -183,6 +183,7 @@ def test_name_columns_that_disagree_are_refused_in_any_order(tmp_path, header, r
         "José Mª Paz Rey;José;Martínez Gil",
         "Juan Sanz Rey;Juan;Sánchez Gil",
         "Pedro Sanz;Juan;Sánchez",
+        "Pedro Paz;Juan;Sin apellido",
     ],
 )
 def test_a_relative_with_other_surnames_does_not_replace_the_student(tmp_path, row):
@@ -224,6 +225,7 @@ def test_a_surname_may_be_its_initial_and_later_letters_in_their_order(tmp_path,
         ("Alumno;Nombre;Apellidos", "Mtz, José Luis;JOSE LUIS;Martínez", "José Luis Mtz"),
         ("Alumno;Nombre;Apellidos", "Ana Gil;Ana;Sin apellido", "Ana Gil"),
         ("Alumno;Nombre;Apellidos", "Ana Gil;Ana;NA", "Ana Gil"),
+        ("Alumno;Nombre;Apellidos", "Иван Gil;Иван;NA", "Иван Gil"),
         ("Alumno;Nombre;Apellidos", "Ana Gil;-;-", "Ana Gil"),
         ("Alumno;Nombre;Apellidos", "Ana Gil;Ana;N/A", "Ana Gil"),
         ("Alumno;Nombre;Apellidos", "Suharto;#¡VALOR!;#¡VALOR!", "Suharto"),

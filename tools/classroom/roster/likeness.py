@@ -70,12 +70,14 @@ def _has_a_word_of(words: list[str], half: list[str]) -> bool:
 def names_somebody_else(whole: str, given: str, surnames: str) -> bool:
     """Return whether a full name has other words in place of the surnames, in any spelling.
 
-    Only Latin letters are compared. An initial or a filler says too little to disagree.
+    Only Latin letters are compared. An initial or «N/A» says too little to disagree.
     """
     whole, surnames = REMARK.sub("", whole), REMARK.sub("", surnames)
     if not (is_written_name(whole) and is_written_name(surnames)) or is_label(whole):
         return False
-    if FILLER.fullmatch(surnames) or _abbreviates_the_surnames(whole, given, surnames):
+    if FILLER.fullmatch(surnames) and set(spell(given)) & set(spell(whole)):
+        return False
+    if _abbreviates_the_surnames(whole, given, surnames):
         return False
     ours, theirs, known = (normalize(text.casefold()).split() for text in (whole, surnames, given))
     others = [word for word in ours if word not in known]
