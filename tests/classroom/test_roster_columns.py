@@ -343,6 +343,7 @@ def test_two_people_under_numbered_labels_are_refused(tmp_path, header, row, lab
         ("Apellido 1;Nombre 1;Nombre 2;Apellido 2", "Gil;Ana;María;Mora"),
         ("Apellido 1;Nombre;Apellido 2;Nombre del tutor", "Gil;Ana María;Mora;Leo"),
         ("Nombre;Apellido 1;Apellido 2;Nombre 2", "Ana María;Gil;Mora;Leo"),
+        ("Nombre 1;Apellido 1;Apellido 2;Nombre 2", "Ana;Gil;Mora;María"),
         ("Primer nombre;Primer apellido;Segundo nombre;Segundo apellido", "Ana;Gil;María;Mora"),
         ("Nombre 1;Apellido 1;Nombre 2;Apellido 2", "Ana María;Gil Mora;;"),
     ],

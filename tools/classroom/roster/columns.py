@@ -120,14 +120,14 @@ def repeated_columns(header: CsvRow) -> list[tuple[int, int]]:
 def _labels_of_one_person(header: CsvRow) -> list[str]:
     """Return the labels, without their numbers if these count people.
 
-    They do where a surname stands between two given names, as in «Nombre 1;Apellido 1;Nombre 2».
-    In «Nombre 1;Nombre 2;Apellido 1;Apellido 2» they count the parts of one name.
+    They do where given names and surnames alternate, as in «Nombre 1;Apellido 1;Nombre 2;Apellido
+    2». In «Nombre 1;Nombre 2;Apellido 1;Apellido 2» they count the parts of one name.
     """
-    labels = [_label(cell) for cell in header.cells]
+    kinds, labels = column_kinds(header), [_label(cell) for cell in header.cells]
     bare = [LABEL_NUMBER.sub("", label) for label in labels]
     for label, stem in zip(labels, bare):
-        between = column_kinds(header)[bare.index(stem) : labels.index(label)]
-        if column_kind(stem) == GIVEN and SURNAMES in between:
+        between = kinds[bare.index(stem) : labels.index(label)]
+        if column_kind(stem) == GIVEN and 0 < between.count(SURNAMES) < kinds.count(SURNAMES):
             return bare
     return labels
 
