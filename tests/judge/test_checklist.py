@@ -197,6 +197,13 @@ def test_on_a_busy_machine_a_script_that_has_crashed_keeps_its_own_words(
     assert cell.mark == UNCHECKED and "ZeroDivisionError" in cell.reason
 
 
+@pytest.mark.slow
+@pytest.mark.any_broker
+def test_the_judge_supplies_no_script_that_a_project_imports_and_lacks(kit, tmp_path):
+    write(tmp_path / "leo", {PUBLISHER: "import setup_queues"})
+    assert "No module named" in checked(kit.url, tmp_path / "leo").cells["nivel 2"].reason
+
+
 def test_the_guide_has_a_row_for_each_column():
     guide = (ROOT / "docs" / "docentes" / "guia-docente.md").read_text("utf-8")
     table = guide.partition("| Columna | Puntos |")[2].partition("\n\n")[0]

@@ -1,5 +1,6 @@
 """`grade --checklist`: the rows that a download gets, and what each says of its files."""
 
+import hashlib
 import io
 import re
 import tempfile
@@ -10,7 +11,7 @@ import pytest
 
 from tests.support.checklist import SOLUTION
 from tests.support.paths import ROOT
-from tools.judge.checklist import columns, download
+from tools.judge.checklist import columns, download, originals
 from tools.judge.checklist.cells import NO, UNCHECKED
 from tools.judge.checklist.demos import Observed
 from tools.judge.checklist.division import NO_SCRIPTS, find_projects
@@ -30,7 +31,7 @@ def scripts(folder: str = "", names=SCRIPTS, author: str = "") -> dict[str, str]
 
 def copy_of_the_kit(folder: str) -> dict[str, bytes]:
     names = "kit.py", *SCRIPTS, *(f"soluciones/proyecto/{name}" for name in SCRIPTS)
-    others = f"tests/released/cb83851/{SETUP}", f"tests/test_{SETUP}", "docs/README.md"
+    others = f"tests/released/cb83851/{SETUP}", f"tests/scripts/test_{SETUP}", "docs/README.md"
     files = {name: (ROOT / name).read_bytes() for name in names} | dict.fromkeys(others, b"")
     return {folder + name: content for name, content in files.items()}
 
@@ -202,6 +203,36 @@ def test_in_a_copy_of_the_kit_the_students_script_runs_before_the_kits(rows_of):
     assert f"copia sin cambios del kit: {PUBLISHER}" in row.text
 
 
+def test_the_scripts_of_an_older_kit_are_the_kits_too(rows_of, monkeypatch):
+    older = scripts(author="older")
+    digest = hashlib.sha256(" ".join(program("older").split()).encode()).hexdigest()[:16]
+    monkeypatch.setattr(originals, "_list_digests", originals._list_digests.__wrapped__)
+    monkeypatch.setitem(originals.RELEASED_DIGESTS, ROOT, digest)
+    files = {f"{who}/{name}": older[name] for who in ("ana", "leo") for name in older}
+    rows = rows_of(files | scripts("leo/mio/"))
+    assert rows["leo"].authors == {"leo/mio/"} and "sin cambios del kit" in rows["ana"].text
+    assert "igual" not in rows["ana"].text
+
+
+def test_what_may_be_a_script_is_named_also_among_the_kits_code(rows_of):
+    files = {"tests/setup_queues (1).py": "", "tools/p.zip": zipped(scripts(names=[EMAIL]))}
+    (row,) = rows_of(copy_of_the_kit("") | files).values()
+    assert "no se ejecutó: tests/setup_queues (1).py" in row.remarks
+    assert f"en la subcarpeta tools/p.zip: {EMAIL}" in row.remarks
+
+
+def test_the_folders_beside_the_only_project_are_named(rows_of):
+    (row,) = rows_of(
+        scripts() | {"mq.py": "", "leo/informe.pdf": "", "sol.zip": zipped({})}
+    ).values()
+    assert row.remarks == ["sin scripts: leo, sol.zip"]
+
+
+def test_the_loose_files_of_a_class_are_named_also_beside_loose_scripts(rows_of):
+    rows = rows_of(scripts() | scripts("ana/") | {"rosa_7_main.py": ""})
+    assert rows["."].remarks == ["sin scripts: rosa_7_main.py"]
+
+
 def test_the_solution_in_a_copy_of_the_kit_never_runs_and_is_named_if_it_differs(rows_of):
     changed = f"soluciones/proyecto/{SETUP}"
     (row,) = rows_of(copy_of_the_kit("") | {changed: program("ana")}).values()
@@ -244,6 +275,12 @@ def test_a_zip_that_is_extracted_beside_itself_is_only_named(rows_of, folder):
 def test_a_zip_whose_extracted_script_has_changed_keeps_its_row(rows_of):
     files = {"ana.zip": zipped(scripts(author="ana"))} | scripts("ana/", author="ana")
     assert counts_of(rows_of(files | scripts("ana/", [SETUP]))) == {"ana": 7, "ana.zip": 7}
+
+
+def test_a_zip_that_is_extracted_without_one_student_keeps_its_rows(rows_of):
+    files = scripts("ana/") | scripts("leo/")
+    extracted = {f"c/{name}": content for name, content in files.items()}
+    assert "c.zip/eva" in rows_of(extracted | {"c.zip": zipped(files | {"eva/informe.pdf": ""})})
 
 
 def test_a_zip_with_a_classmates_scripts_keeps_its_row(rows_of):

@@ -92,9 +92,12 @@ class _Progress:
         # The usual time counts as one more round, because the first ones to end are the quickest.
         elapsed_s = time.monotonic() - self._started_at
         each_s = (USUAL_PROJECT_S + elapsed_s) / (batch.AT_ONCE + done)
-        minutes = math.ceil(each_s * (self._total - done) / 60)
-        left = f"; quedan unos {minutes} min" if minutes > 1 else "; queda 1 min o menos" * minutes
-        console.print_line(f"  {console.clock()} {done} de {self._total} proyectos hechos{left}")
+        rounds = math.ceil((self._total - done) / batch.AT_ONCE)
+        minutes = math.ceil(rounds * batch.AT_ONCE * each_s / 60)
+        line = f"  {console.clock()} {done} de {self._total} proyectos hechos"
+        if minutes:
+            line += f"; quedan unos {minutes} min" if minutes > 1 else "; queda 1 min o menos"
+        console.print_line(line)
 
 
 def _print_table(rows: list[Row]) -> None:

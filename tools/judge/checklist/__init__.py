@@ -1,6 +1,7 @@
 """`kit.py grade --checklist`: run a project's scripts, and check the hand-out on the wire.
 
 projects.py    names the scripts, and holds those of one student
+originals.py   recognizes those that came with the kit
 download.py    reads the teacher's folder, in which a ZIP is a folder too
 division.py    finds the projects there
 twins.py       tells which of them share a script

@@ -3,15 +3,17 @@
 Each ZIP is unpacked into a temporary folder, so the teacher's files never change.
 """
 
+import filecmp
 import tempfile
 import zipfile
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from itertools import takewhile
-from pathlib import Path, PurePosixPath
+from pathlib import Path, PurePath, PurePosixPath
 
 from terminal import console
+from terminal.config import ROOT
 from tools.judge.checklist.projects import SCRIPTS
 from tools.judge.gradebook import jobs
 from tools.judge.hand_in import launches
@@ -24,7 +26,7 @@ MAX_NESTED_ZIPS = 3  # a class's, a student's, and one in that
 MAX_NESTED_FOLDERS = 50
 IS_ENCRYPTED = 0x1  # a flag of a ZIP's member
 # These have scripts of the kit: in the tests of older kits, and where the kit is installed.
-NOT_A_STUDENTS = {"released", "site-packages"}
+NOT_A_STUDENTS = {"released", *launches.MADE_BY_TOOLS}
 
 
 @dataclass(eq=False)
@@ -47,9 +49,13 @@ class Entry:
             yield from entry.walk()
 
     @property
-    def resembled_scripts(self) -> list[str]:
-        """The scripts whose whole stem is in the file's name."""
-        return [name for name in SCRIPTS if name.removesuffix(".py") in self.name.name.lower()]
+    def is_zip(self) -> bool:
+        return self.is_folder and self.path == self.base
+
+
+def list_resembled_scripts(file: PurePath) -> list[str]:
+    """Return the scripts whose whole stem is in the file's name."""
+    return [name for name in SCRIPTS if name.removesuffix(".py") in file.name.lower()]
 
 
 @contextmanager
@@ -82,7 +88,7 @@ class _Reader:
                 self.read(name / each.relative_to(entry.path), each, entry.base, zips_left)
                 for each in _list_folder(entry)
             ]
-            entry.entries = [each for each in entries if not self._is_extracted_beside(each)]
+            entry.entries = [e for e in entries if not (e.is_zip and self._is_extracted_beside(e))]
             entry.is_folder = True
         except _Unreadable as error:
             entry.problem = str(error)
@@ -119,22 +125,26 @@ class _Reader:
         self._files_left -= len(members)
         self._bytes_left -= size
 
-    def _is_extracted_beside(self, entry: Entry) -> bool:
-        """Return whether it is a ZIP whose scripts stand beside it. They then remember its name."""
-        if entry.path != entry.base:
-            return False
-        scripts = [file for file in entry.walk() if file.resembled_scripts]
-        for folder in entry.name.parent, entry.name.with_suffix(""):
-            names = (folder / file.name.relative_to(entry.name) for file in scripts)
-            beside = [self._by_name[name] for name in names if name in self._by_name]
-            if scripts and [*map(_digest, beside)] == [*map(_digest, scripts)]:
-                beside[0].also_in.append(entry.name)
+    def _is_extracted_beside(self, archive: Entry) -> bool:
+        """Return whether its folders and its code stand beside it. They then remember its name."""
+        files = [*archive.walk()]
+        code = [
+            file for file in files if list_resembled_scripts(file.name) or file.name.suffix == ".py"
+        ]
+        for target in (archive.name.parent, archive.name.with_suffix("")) if code else ():
+            places = {file: target / file.name.relative_to(archive.name) for file in files}
+            beside = [self._by_name.get(places[file]) for file in code]
+            has_folders = all(place.parent in self._by_name for place in places.values())
+            if has_folders and beside[0] and all(map(_has_same_bytes, code, beside)):
+                beside[0].also_in.append(archive.name)
                 return True
         return False
 
 
-def _digest(file: Entry) -> str:
-    return jobs.hash_source(file.path)
+def _has_same_bytes(file: Entry, other: Entry | None) -> bool:
+    with suppress(OSError):
+        return other is not None and filecmp.cmp(file.path, other.path, shallow=False)
+    return False
 
 
 def _list_folder(folder: Entry) -> list[Path]:
@@ -144,14 +154,18 @@ def _list_folder(folder: Entry) -> list[Path]:
         raise _Unreadable(jobs.CLOSED_FOLDER_REASON)
     paths = []
     for path in jobs.list_entries(folder.path):
-        if jobs.is_kit_code(path) or launches.is_virtual_environment(path):  # Only scripts count.
-            found = (file for file in sorted(path.rglob("*")) if file.name.lower() in SCRIPTS)
-            paths += [
-                file for file in found if not NOT_A_STUDENTS & {*file.relative_to(path).parts}
-            ]
-        else:
-            paths.append(path)
+        is_foreign = jobs.is_kit_code(path) or launches.is_virtual_environment(path)
+        paths += _find_stray_scripts(path) if is_foreign else [path]
     return paths
+
+
+def _find_stray_scripts(folder: Path) -> Iterator[Path]:
+    """Yield what may be a student's script, in a folder of the kit's code or an environment."""
+    for file in sorted(folder.rglob("*")):
+        if list_resembled_scripts(file) or file.suffix.lower() == ".zip":
+            place = file.relative_to(folder.parent)
+            if NOT_A_STUDENTS.isdisjoint(place.parts) and not (ROOT / place).exists():
+                yield file
 
 
 def _choose_members(archive: zipfile.ZipFile) -> list[zipfile.ZipInfo]:

@@ -80,8 +80,9 @@ class Run:
         # The README has students shorten the delays in their .env.
         variables = {"RABBITMQ_URL": url, "RETRY_DELAYS": ",".join(map(str, WAITS_S))}
         self._guard = Guard(work, variables)
-        # In a student's folder, an ecomarket.py is the student's own.
-        launch = list_launches(*demo.scripts[name])[0]._replace(unwanted=frozenset())
+        # An ecomarket.py is the student's own, and a script that is missing stays missing.
+        launch = list_launches(*demo.scripts[name])[0]
+        launch = launch._replace(unwanted=frozenset(), gets_kits_scripts=False)
         self._copy = copy = IsolatedCopy([sys.executable], launch, work, variables, self._guard)
         self.program = ProgramUnderTest(
             [*copy.command, *flags], copy.folder, copy.environment, self.on_message, inherits=False

@@ -120,7 +120,7 @@ class IsolatedCopy:
         """Copy the kit's modules, because the originals would read the teacher's .env."""
         (kit := self._work / "kit").mkdir()
         folders = [*map(self._copy_of, self._launch.folders)]
-        for name in *PACKAGES, *SCRIPTS:
+        for name in *PACKAGES, *(SCRIPTS if self._launch.gets_kits_scripts else ()):
             original = config.ROOT / name
             own = [folder / name for folder in folders]
             if original.is_dir():

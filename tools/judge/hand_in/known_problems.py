@@ -16,7 +16,7 @@ NOTEBOOK_MESSAGE = (
     "lleva comandos de un cuaderno (los que empiezan por ! o %), que no son Python: quítalos"
 )
 DOCUMENT_MESSAGE = "es un documento, no un programa: hace falta el archivo .py"
-ARCHIVE_SUFFIXES = ".zip", ".rar", ".7z", ".gz"
+ARCHIVE_SUFFIXES = ".zip", ".rar", ".7z", ".gz", ".tgz", ".tar", ".xz", ".bz2"
 NOT_PROGRAMS = {
     (".ipynb",): "es un cuaderno: descárgalo como archivo .py",
     ARCHIVE_SUFFIXES: "es un archivo comprimido: extrae el programa",

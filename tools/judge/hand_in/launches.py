@@ -33,6 +33,7 @@ class Launch(NamedTuple):
     start: Path  # the program's working directory
     as_module: bool = False  # whether it is started with `python -m`
     unwanted: frozenset[str] = NEVER_HIDE_THE_KIT  # names that stay out of the program's folders
+    gets_kits_scripts: bool = True  # whether it can import those of them that its folders lack
 
     @property
     def folders(self) -> list[Path]:
