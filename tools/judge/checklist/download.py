@@ -152,7 +152,7 @@ def _list_folder(folder: Entry) -> list[Path]:
         raise _Unreadable(f"está dentro de {MAX_NESTED_FOLDERS} carpetas, que es el límite: sácala")
     if not jobs.can_enter(folder.path):
         raise _Unreadable(jobs.CLOSED_FOLDER_REASON)
-    paths = []
+    paths: list[Path] = []
     for path in jobs.list_entries(folder.path):
         is_foreign = jobs.is_kit_code(path) or launches.is_virtual_environment(path)
         paths += _find_stray_scripts(path) if is_foreign else [path]
