@@ -10,6 +10,7 @@ import pytest
 
 from tests.support.board_client import Page
 from tools.board import log
+from tools.board.export import render_standalone_page
 from tools.board.log import Log
 from tools.board.server import MAX_BODY_BYTES, SOCKET_TIMEOUT_S, Server
 from tools.trace.log.entries import DONE, HELD, QUEUED, Snapshot, Step, as_json
@@ -191,6 +192,13 @@ def test_a_bug_behind_a_button_is_one_sentence(page, capfd):
     status, line = page.do()
     assert (status, line) == (500, "Falló el tablero (KeyError: 'do').")
     assert capfd.readouterr().err == line + "\n"
+
+
+def test_a_saved_page_knows_how_the_live_one_counts_and_has_no_printed_line():
+    work = {"working": ["email_queue"], "points": 300, "lines": {"email_queue": {"a": "a@eco.com"}}}
+    html = render_standalone_page([snapshot(1)], status={"since": 7, "work": work})
+    saved = json.loads(html.partition('id="log">')[2].partition("</script>")[0])
+    assert (saved["since"], saved["printed"]) == (7, work | {"lines": {}})
 
 
 def test_every_answer_forbids_other_pages_to_use_it(page):

@@ -53,7 +53,7 @@ def test_the_totals_are_those_of_the_report_after_a_reload_and_in_a_saved_file(k
     saved = tmp_path / "tablero.html"
     saved.write_bytes(board.page.ask(name="saved.html")[1])
     page.goto(saved.as_uri())
-    has_totals(box(page, LOYALTY), f"{EVENTS} acks")
+    has_totals(box(page, LOYALTY), f"{EVENTS} procesados")
     has_totals(page.locator("#publishers"), f"{EVENTS} confirmados")
 
 

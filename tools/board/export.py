@@ -4,7 +4,7 @@ import base64
 import hashlib
 import json
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import Any
 
@@ -37,17 +37,25 @@ def render_index_page(event_format: str = "") -> str:
 
 
 def render_standalone_page(
-    entries: Iterable[LogEntry | dict[str, Any]], *, title: str = "", message: str = ""
+    entries: Iterable[LogEntry | dict[str, Any]],
+    *,
+    title: str = "",
+    message: str = "",
+    status: Mapping[str, Any] | None = None,
 ) -> str:
     """Return the text of the HTML file.
 
     `entries` are trace entries or their JSON objects, and must begin with a snapshot. `title` is a
     sentence shown above the diagram. `message` is the id of the message whose history is open at
-    first."""
+    first. `status` is the reply to GET /lesson, from which the live page knows how to count."""
+    status = status or {}
     data = _to_html_safe_json(
         {
             "title": title,
             "message": message,
+            "since": status.get("since", 0),
+            # The lines that the consumers have printed hold addresses, and the file is passed on.
+            "printed": {**status.get("work", {}), "lines": {}},
             "entries": [entry if isinstance(entry, dict) else as_json(entry) for entry in entries],
         }
     )

@@ -15,7 +15,7 @@ import os
 import re
 import secrets
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from http import HTTPStatus
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from socketserver import TCPServer
@@ -83,7 +83,7 @@ class Server(ThreadingHTTPServer):
         log: Log,
         do: RequestHandler,
         students: Callable[[bool], object] = lambda with_students: None,
-        lessons: Callable[[bool], object] = lambda with_list: None,
+        lessons: Callable[[bool], Mapping[str, Any] | None] = lambda with_list: None,
     ) -> None:
         self.log = log
         self.do = do
@@ -200,10 +200,11 @@ class BoardRequestHandler(BaseHTTPRequestHandler):
         elif name == "lesson":
             self._send_json(HTTPStatus.OK, self.server.lessons(self.path.endswith("?list")))
         elif name == "saved.html":
+            status = self.server.lessons(False)  # first, so that the log has all that it refers to
             entries = [json.loads(record.text) for record in self.server.log.read_all()]
             self._send_full_response(
                 HTTPStatus.OK,
-                render_standalone_page(entries).encode("utf-8", "replace"),
+                render_standalone_page(entries, status=status).encode("utf-8", "replace"),
                 CONTENT_TYPES[".html"],
                 **{"Content-Disposition": "attachment"},
             )

@@ -212,6 +212,10 @@ function showMoment(n, how) {
   } else {
     work.count(log.between(before, n));
   }
+  if (saved) { // what came before its totals begin is counted from the start of the log
+    countAs(n < saved.since ? {} : saved);
+    work.notePrinted(n === log.last ? saved.printed : undefined);
+  }
   showScene(picture);
   buttons?.show();
   diagram.update();
@@ -226,14 +230,19 @@ function recountWork() {
   work.count(log.between(-Infinity, shownUntil).filter(({step}) => !uncounted.has(step)));
 }
 
+// Count from the entry after `since`, with what the board's own scripts have printed since then.
+function countAs({since = 0, printed}) {
+  const working = printed?.working ?? [];
+  if (since !== work.since || working.join() !== work.working.join()) {
+    Object.assign(work, {since, working});
+    recountWork();
+  }
+}
+
 // Show the board's reply to GET /lesson. `playing` is the step that the panel shows, if any.
-function showStatus({position, since = 0, work: printed, outbox, unconfirmed}, playing) {
+function showStatus({position, since, work: printed, outbox, unconfirmed}, playing) {
   if (time.isLive || time.n === position) {
-    const working = printed?.working ?? [];
-    if (since !== work.since || working.join() !== work.working.join()) {
-      Object.assign(work, {since, working});
-      recountWork();
-    }
+    countAs({since, printed});
     work.notePrinted(printed, !dots.isBehind(log.last));
     showOutbox(outbox, unconfirmed);
   }
