@@ -1,9 +1,15 @@
 """What the free board says beside a student's programs is what the broker or --report says."""
 
+import shutil
+import sys
+
+import pika
 import pytest
 
-from tests.support.browser import EMAIL, PROJECTOR, box, check_layout, expect, has_totals
+from tests.support.browser import EMAIL, PROJECTOR, box, check_layout, dot, expect, has_totals
 from tests.support.own_programs import Student
+from tests.support.paths import ROOT
+from tests.support.running import Running
 from tests.support.waiting import wait_until
 
 pytestmark = [
@@ -12,6 +18,15 @@ pytestmark = [
 ]
 
 LOYALTY = "Consumidores de loyalty_queue"
+PROJECT = ROOT / "soluciones" / "proyecto"
+# What each box of the diagram says. The totals are in titles, and a saved page has no buttons.
+BOXES = """() => [...document.querySelectorAll("#diagram :is(.queue, .consumers, .publisher)")]
+    .filter((box) => box.checkVisibility())
+    .map((box) => [box.ariaLabel, ...[...box.querySelectorAll(
+        "h3, .count, .note > *, .arrivals, .waits, .points, .nobody > p, .outcomes")]
+        .filter((part) => part.checkVisibility())
+        .map((part) => part.matches(".outcomes") ? part.title : part.textContent)])
+    .sort()"""
 
 
 @pytest.fixture
@@ -100,3 +115,73 @@ def test_the_backlog_of_a_killed_consumer_stays_in_view_when_a_students_program_
         expect(page.get_by_role("button", name="2 colas del kit sin uso")).to_be_visible()
         expect(box(page, "analytics_queue").get_by_text("5 listos")).to_be_visible()
     assert student.kit.depth("analytics_queue") == 5
+
+
+def test_a_queue_says_that_an_unconfirmed_event_is_missing_and_keeps_the_confirmed_one(student):
+    """The broker refuses a false user_id. As in docs/facts.md, broker 25, no queue gets it."""
+    page, kit = student.page, student.kit
+    with student.connect("tienda") as connection:
+        channel = connection.channel()
+        channel.queue_declare("pedidos", durable=True, arguments={"x-queue-type": "quorum"})
+        expect(box(page, "pedidos")).to_be_visible()
+        channel.confirm_delivery()
+        channel.basic_publish("", "pedidos", "Marta")
+        expect(dot(page, "Marta")).to_be_visible()
+        refused, accepted = connection.channel(), connection.channel()
+        refused.basic_publish("", "pedidos", "Nuria", pika.BasicProperties(user_id="nadie"))
+        accepted.basic_publish("", "pedidos", "Pablo")
+        wait_until(lambda: connection.process_data_events() or refused.is_closed, "the refusal")
+        missing = box(page, "pedidos").locator(".note .lacking")
+        expect(missing).to_be_visible()
+    expect(missing).to_have_text("falta 1")
+    expect(dot(page, "Pablo|Nuria")).to_have_count(0)
+    expect(box(page, "pedidos").get_by_text("no se sabe cuál", exact=True)).to_be_visible()
+    expect(box(page, "pedidos")).to_contain_text(f"{kit.depth('pedidos')} listos")
+    expect(dot(page, "Marta.*listo")).to_be_visible()
+    check_layout(page, "one-is-missing", PROJECTOR)
+    assert [body for _, body in kit.messages("pedidos")] == [b"Marta", b"Pablo"]
+
+
+@pytest.mark.heavy(reason="it runs the kit's example and then a whole project")
+@pytest.mark.skipif(not PROJECT.exists(), reason="this kit has no folder soluciones")
+def test_a_saved_page_has_the_live_pages_boxes_after_the_names_were_freed(student, tmp_path):
+    page, kit = student.page, student.kit
+    for consumer in "email", "loyalty", "analytics":
+        start(student, consumer)
+    publish(student, 2)
+    student.board.page.agree(do="fail", mode="malformed", count=1)
+    expect(box(page, "dead_letter_queue")).to_contain_text("3 mensajes fallidos")
+    student.board.page.agree(do="free")
+
+    folder = shutil.copytree(PROJECT, tmp_path / "proyecto")
+    source = (folder / "rabbit.py").read_text("utf-8")
+    (folder / "rabbit.py").write_text(source.replace("delay_s * 1000", "delay_s * 5"), "utf-8")
+
+    def launch(*words):
+        environment = kit.environment(RABBITMQ_URL=student.url)
+        kit.started.append(Running([sys.executable, *words], environment, folder))
+        return kit.started[-1]
+
+    assert launch("setup_queues.py").end() == 0
+    for script in "email_consumer_simple", "loyalty_consumer_simple", "analytics_consumer":
+        launch(f"{script}.py").wait_for("escucha")
+    assert launch("simulate_fail_publisher.py", "--count", "3").end() == 0
+    kit.wait_for_depth("dead_letter_queue", 9)
+    expect(box(page, "dead_letter_queue")).to_contain_text("recibió 9 fallidos")
+    expect(page.locator(".dot:not(.dead)")).to_have_count(0)
+
+    saved = page.context.new_page()
+
+    def is_saved_as_shown():
+        with page.expect_download() as download:
+            page.get_by_role("link", name="Guardar").click()
+        download.value.save_as(tmp_path / "tablero.html")
+        saved.goto((tmp_path / "tablero.html").as_uri())
+        expect(box(saved, "dead_letter_queue")).to_contain_text("recibió 9 fallidos")
+        return saved.evaluate(BOXES) == page.evaluate(BOXES)
+
+    wait_until(
+        is_saved_as_shown,
+        "the same boxes",
+        lambda: f"{saved.evaluate(BOXES)}\n{page.evaluate(BOXES)}",
+    )

@@ -136,7 +136,7 @@ def test_a_restart_is_told_as_far_as_the_counts_tell_it(own_kit, page):
     assert [own_kit.depth(queue) for queue in kinds] == [7, 8, 0]
     for queue, notes in {
         "nuevos": ["10 antes del reinicio, 7 después", "3 perdidos"],
-        "dudosos": ["15 antes del reinicio, 8 después", "7 perdidos", "1 del que no se sabe"],
+        "dudosos": ["15 antes del reinicio, 8 después", "7 perdidos", "no se sabe cuáles"],
         "olvidados": ["7 antes del reinicio, 0 después", "7 perdidos"],
     }.items():
         expect(box(page, queue).locator(".note > *").filter(visible=True)).to_have_text(notes)
@@ -168,6 +168,54 @@ def test_who_predicts_that_level_1_is_lost_behind_an_older_event_is_right(own_ki
     assert [decode(body).nombre for _, body in kit.messages("email_queue")] == ["Ana"]
     page.goto("about:blank")
     assert board.process.interrupt() == 0
+
+
+@pytest.mark.heavy(reason="it starts the broker twice")
+@pytest.mark.also_on_rabbitmq("3.10", reason="its classic queues have another store")
+def test_what_has_survived_a_restart_is_on_disk_when_the_broker_is_killed(student, page):
+    """A frozen broker reads nothing, so the kill loses exactly what is published to it."""
+    kit = student.kit
+
+    def send(channel, queue, *names):
+        for name in names:
+            channel.basic_publish("", queue, name, PERSISTENT)
+
+    def has_notes(queue, *notes):
+        expect(box(page, queue).locator(".note > *").filter(visible=True)).to_have_text(notes)
+
+    with student.connect("tienda") as connection:
+        channel = connection.channel()
+        for queue in "pedidos", "avisos":
+            channel.queue_declare(queue, durable=True)
+        send_seven(channel, "", "pedidos")
+        send(channel, "pedidos", "Ana", "Luis")
+    expect(box(page, "pedidos")).to_contain_text("9 listos")
+    kit.wait_for_depth("pedidos", 9)
+    restart_broker(student)
+    has_notes("pedidos", "9 antes del reinicio, 2 después", "7 perdidos")
+
+    connection = student.connect("tienda")
+    channel, confirming = connection.channel(), connection.channel()
+    confirming.confirm_delivery()
+    send(channel, "avisos", "Iván")
+    kit.wait_for_depth("avisos", 1)
+    send(confirming, "avisos", "Marta")  # Its confirm has the earlier one written too.
+    expect(box(page, "avisos")).to_contain_text("2 listos")
+    kit.node.freeze()
+    send(channel, "pedidos", "Eva", "Juan", "Sol")
+    send(channel, "avisos", "Noa")
+    student.board.step(text="Noa", state="queued")
+    kit.node.kill()
+    expect(page.locator("#broker-state")).to_contain_text("parado")
+    kit.node.start()
+
+    has_notes("pedidos", "5 antes del reinicio, 2 después", "10 perdidos")
+    has_notes("avisos", "3 antes del reinicio, 2 después", "1 perdido", "no se sabe cuál")
+    expect(page.locator(".dot .name")).to_have_text([re.compile("Ana|Luis|Marta")] * 3)
+    check_layout(page, "survivors-of-two-restarts", PROJECTOR)
+    for queue, names in {"pedidos": ["Ana", "Luis"], "avisos": ["Iván", "Marta"]}.items():
+        expect(box(page, queue)).to_contain_text("2 listos")
+        assert [body.decode() for _, body in kit.messages(queue)] == names
 
 
 @pytest.mark.heavy(reason="it restarts the broker once more")

@@ -49,7 +49,8 @@ def test_a_counted_message_survives_only_orderly_stops(
     for is_orderly in orderly_stops:
         restart(wire, is_orderly)
     count_until_certain(wire, 1)
-    assert (fates(wire), losses(wire)) == ({"a": fate}, RestartLosses(counted=1))
+    assert fates(wire) == {"a": fate}
+    assert losses(wire) == RestartLosses(counted=1, in_doubt=int(fate == UNKNOWN))
 
 
 @pytest.mark.parametrize(
@@ -121,7 +122,8 @@ def test_a_message_whose_publish_was_not_seen_is_not_taken_for_persistent() -> N
     count_until_certain(wire, 2)
     restart(wire)
     count_until_certain(wire, 1)
-    assert (fates(wire), losses(wire)) == ({"older": UNKNOWN}, RestartLosses(counted=1, held=1))
+    assert fates(wire) == {"older": UNKNOWN}
+    assert losses(wire) == RestartLosses(counted=1, held=1, in_doubt=1)
 
 
 def test_later_restarts_add_to_the_losses_and_keep_the_last_fall() -> None:

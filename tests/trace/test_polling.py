@@ -91,3 +91,26 @@ def test_an_old_listing_or_that_of_an_expiring_quorum_queue_gives_no_count(kit, 
     finally:
         poller._disconnect()
     assert [counts.ready for counts in results] == [{"brief": 0}]
+
+
+@pytest.mark.slow
+@pytest.mark.not_on_windows("it needs rabbitmqctl")
+def test_the_zeros_of_a_quorum_queue_that_does_not_answer_are_no_count(kit):
+    def count():
+        poller._read_counts()
+        return results[-1].ready
+
+    results = []
+    poller = polling.BrokerPoller(kit.settings, results.append)
+    poller._topology = Topology([BrokerQueue("busy")])
+    with kit.channel() as channel:
+        channel.queue_declare("busy", durable=True, arguments={"x-queue-type": "quorum"})
+    poller._connect()
+    try:
+        wait_until(lambda: count() == {"busy": 0}, "the count of the empty queue")
+        kit.publish(b"confirmed", queue="busy")
+        kit.keep_busy("busy", 3)
+        wait_until(lambda: count().get("busy") == 1, "the queue to answer again")
+    finally:
+        poller._disconnect()
+    assert results[-2].ready == {}

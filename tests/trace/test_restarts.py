@@ -53,6 +53,37 @@ def test_a_count_says_how_many_are_missing_and_not_which(kind, older, levels, af
     assert fates(wire) == {str(number): fate for number, fate in enumerate(expected)}
 
 
+@pytest.mark.parametrize(
+    "after, later, losses",
+    [
+        (2, LOST, RestartLosses()),
+        (4, UNKNOWN, RestartLosses(counted=1, in_doubt=3)),
+        (5, SURVIVED, RestartLosses()),
+    ],
+)
+def test_what_has_survived_a_restart_survives_a_kill(after, later, losses):
+    wire = wire_with()
+    for name in "ab":
+        publish(wire, name, 2)
+    restart(wire)
+    count_until_certain(wire, 2)
+    for name in "cde":
+        publish(wire, name, 2)
+    restart(wire)
+    count_until_certain(wire, after)
+    assert fates(wire) == dict.fromkeys("ab", SURVIVED) | dict.fromkeys("cde", later)
+    assert wire.snapshot().restart_losses.get("q", RestartLosses()) == losses
+
+
+def test_a_transient_message_that_has_survived_a_cut_is_not_on_disk():
+    wire = wire_with()
+    publish(wire, "a", 1)
+    for ready in 1, 0:
+        restart(wire)
+        count_until_certain(wire, ready)
+    assert fates(wire) == {"a": LOST}
+
+
 def test_a_quorum_queue_that_has_no_leader_yet_has_lost_nothing():
     wire = wire_with("quorum")
     publish(wire, "a", 2)

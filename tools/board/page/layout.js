@@ -72,9 +72,13 @@ function unusedKitQueues({queues, exchange}, work) {
     return work.hasForeignPrograms || queues.some(({kit}) => !kit) ? kitQueues : [];
   }
   const unused = kitQueues.filter((queue) => work.hasForeignPrograms && !hasFallenInRestart(queue)
-    && !work.usedQueues.has(queue.name) && !work.lossesOf(queue.name).lost);
+    && !work.usedQueues.has(queue.name) && !hasLosses(work.lossesOf(queue.name)));
   const hasOthers = queues.some((queue) => queue.bound && !unused.includes(queue));
   return hasOthers || !work.lastPublish(exchange) ? unused : unused.filter(({missing}) => missing);
+}
+
+function hasLosses({lost, missing}) {
+  return lost + missing > 0;
 }
 
 function isNeeded(queue, scene, work, {focus}) {

@@ -1,5 +1,7 @@
 """Track deliveries, and the acknowledgements and rejections that settle them."""
 
+from collections import Counter
+
 from common.history import attempt_of, replays_of
 from tools.trace.handlers.inference import BrokerReconciler
 from tools.trace.log import risks, sentences
@@ -102,6 +104,7 @@ class DeliveryTracker:
                 return copy
             # The message is older than the tracker, or arrived when no more copies were tracked.
             state.ready[queue] -= 1
+            self._inference.unnamed -= Counter([queue])
         if state.copies.is_full:
             state.has_missed_messages = True
             return None

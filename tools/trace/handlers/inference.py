@@ -11,7 +11,7 @@ from dataclasses import replace
 from tools.trace.handlers.arrivals import ArrivalAuditor
 from tools.trace.handlers.restarts import RestartAuditor
 from tools.trace.log import sentences
-from tools.trace.log.entries import GONE, REJECTED_WITH_REQUEUE
+from tools.trace.log.entries import GONE, REJECTED_WITH_REQUEUE, RestartLosses
 from tools.trace.polls.polling import GRACE_S, LISTING_GRACE_S, QueueCounts
 from tools.trace.state import departures
 from tools.trace.state.copies import MessageCopy
@@ -39,6 +39,9 @@ class BrokerReconciler:
         self._arrivals = ArrivalAuditor(state)
         self.restarts = RestartAuditor(state)
         self._short_since: dict[str, float] = {}  # By queue: since when its count is too low.
+        # By queue: the messages that are still there, of the copies that were put in doubt. They
+        # have no dot any more, and must not hide the next one that is missing.
+        self.unnamed = Counter[str]()
 
     def expects_count_change(self, at: float) -> bool:
         """Return whether a copy is released, missing or overdue, so that a count may explain it."""
@@ -67,6 +70,7 @@ class BrokerReconciler:
             if not self._copies.unacked[queue]
         }
         self._resolve_pending_requeues(counts, at)
+        self._limit_unnamed_messages(counts, compare)
         if compare:
             for queue in self._copies.queues_with_ready_messages():
                 if queue in counts.ready and topology.has_exact_count(queue):
@@ -121,6 +125,20 @@ class BrokerReconciler:
 
     # ------------------------------------------------------------ comparing counts
 
+    def _limit_unnamed_messages(self, counts: QueueCounts, compare: bool) -> None:
+        """Forget those that have left unseen, or may have. They must not count as missing."""
+        state = self._state
+        for queue in list(self.unnamed):
+            copies = self._copies.ready_in_queue(queue)
+            may_leave = (
+                state.topology.message_ttl_s(queue)
+                or state.unseen_consumers[queue]
+                or any(copy.exceeded_limit for copy in copies)
+            )
+            room = counts.ready.get(queue, 0) - sum(copy.has_arrived for copy in copies)
+            self.unnamed[queue] = min(self.unnamed[queue], room) if compare and not may_leave else 0
+        self.unnamed = +self.unnamed
+
     def _reconcile_queue_count(self, queue: str, counts: QueueCounts, at: float) -> None:
         """Compare the count of one queue with the copies that are ready in it."""
         copies = self._copies.ready_in_queue(queue)
@@ -133,7 +151,7 @@ class BrokerReconciler:
             if missing > 0 or (missing < 0 and is_overdue):
                 self._remove_from_queue(copy, at)
                 missing -= 1
-        if missing <= 0:
+        if missing + self.unnamed[queue] <= 0:
             self._short_since.pop(queue, None)
             for copy in copies:
                 if copy.since + self._count_grace_period_s(queue) < asked_at:
@@ -153,7 +171,7 @@ class BrokerReconciler:
     def _remove_missing_messages(
         self, queue: str, ready: int, short_since: float, at: float
     ) -> None:
-        """Remove as many copies as the count lacks, by default the oldest ones.
+        """Remove the copies that the count lacks: from the head, as long as a cause is known.
 
         Copies that arrived after `short_since` are kept, because they may not be counted yet."""
         candidates = [
@@ -167,7 +185,38 @@ class BrokerReconciler:
             excess = [copy for copy in reversed(candidates) if copy.exceeded_limit]
             candidates = excess + [copy for copy in candidates if not copy.exceeded_limit]
         for copy in candidates[:missing]:
-            self._remove_from_queue(copy, at)
+            if not (departure := self._find_queue_departure(copy, at)):
+                break
+            self._state.dead_letter_or_drop(copy, departure, at)
+            candidates.remove(copy)
+        self._report_unexplained_shortage(queue, candidates, ready, at)
+
+    def _report_unexplained_shortage(
+        self, queue: str, copies: list[MessageCopy], ready: int, at: float
+    ) -> None:
+        """Count the missing messages, and stop following each copy that may be one of them.
+
+        Those are the copies that the broker has never shown, or all if these are too few."""
+        state = self._state
+        missing = len(copies) + self.unnamed[queue] - ready
+        suspects = [copy for copy in copies if not copy.has_arrived]
+        if len(suspects) < missing:
+            suspects = copies
+        if missing <= 0:
+            return
+        staying = len(suspects) - missing
+        if ready and len(self._copies.ready_in_queue(queue)) > len(copies):
+            state.uncounted_losses.add(queue)  # The count may include later copies.
+            del self.unnamed[queue]
+        else:
+            self.unnamed[queue] += 0 if any(copy.expires_s for copy in suspects) else staying
+        state.report_losses(queue, RestartLosses(missing=missing, in_doubt=len(suspects)), at)
+        why = sentences.describe_missing_message(queue)
+        if staying:
+            why = sentences.describe_possibly_missing_message(queue, missing)
+        for copy in suspects:
+            state.dead_letter_or_drop(copy, departures.build_unknown_departure(why), at)
+        state.ready[queue] += staying
 
     # ------------------------------------------------------------ released copies
 
@@ -255,7 +304,12 @@ class BrokerReconciler:
         self._state.dead_letter_or_drop(copy, self._explain_missing_queue(copy), at)
 
     def _explain_queue_departure(self, copy: MessageCopy, at: float) -> QueueDeparture:
-        """Use the arguments of its queue to explain why a copy has left it."""
+        unexplained = sentences.describe_missing_message(copy.queue)
+        departure = self._find_queue_departure(copy, at)
+        return departure or departures.build_unknown_departure(unexplained)
+
+    def _find_queue_departure(self, copy: MessageCopy, at: float) -> QueueDeparture | None:
+        """Use the arguments of its queue to explain why a copy has left it, if they do."""
         queue = copy.queue
         topology = self._state.topology
         definition = topology.queues.get(queue)
@@ -283,7 +337,7 @@ class BrokerReconciler:
             )
         if self._state.unseen_consumers[queue]:
             return departures.build_unknown_departure(sentences.describe_untraced_delivery(queue))
-        return departures.build_unknown_departure(sentences.describe_missing_message(queue))
+        return None
 
     def _explain_missing_queue(self, copy: MessageCopy) -> QueueDeparture:
         queue = copy.queue
@@ -313,6 +367,7 @@ class BrokerReconciler:
                 self.record_requeue(copy, at)
         self.restarts.on_broker_stopped(at)
         self._short_since = {}
+        self.unnamed.clear()
         self._state.consumers = {}
         self._state.unseen_consumers.clear()
         self._state.unseen_since.clear()

@@ -48,13 +48,14 @@ class _Recovery:
         return is_transient or self.queue.exclusive or not self.queue.durable
 
     def is_guaranteed(self, copy: MessageCopy) -> bool:
-        """Return whether the copy is on disk: confirmed, or counted before an orderly stop.
+        """Return whether the copy is on disk.
 
-        See docs/facts.md, broker 57."""
+        A confirm shows that, and so does an earlier restart, or a count before an orderly stop
+        (docs/facts.md, broker 57)."""
         # Only its publish shows whether a message is persistent.
         is_stored = (copy.persistent and bool(copy.publisher)) or self.queue.kind == "quorum"
-        has_arrived = copy.confirmed or 0 < copy.counted_at < self.saved_until
-        return has_arrived and is_stored and not self.is_volatile(copy)
+        is_written = copy.confirmed or copy.has_survived or 0 < copy.counted_at < self.saved_until
+        return is_written and is_stored and not self.is_volatile(copy)
 
     def is_total(self, missing: int) -> bool:
         """Return whether exactly this many messages have left the queue without a client."""
@@ -259,6 +260,7 @@ class RestartAuditor:
         for copy, fate in fates.items():
             if fate == SURVIVED:
                 copy.counted_at = at
+                copy.has_survived = True
                 state.emit_log_step(copy, sentences.describe_restart_survival(name), at, SURVIVED)
             elif fate == LOST:
                 state.dead_letter_or_drop(copy, _explain_loss(copy, recovery, False), at)
@@ -283,12 +285,8 @@ class RestartAuditor:
             _may_be_finished(copy) and (fate == LOST or (fate == UNKNOWN and others > 0))
             for copy, fate in fates.items()
         )
-        if others or held:
-            earlier = state.restart_losses.get(name, RestartLosses())
-            state.restart_losses[name] = RestartLosses(
-                earlier.counted + others, earlier.held + held
-            )
-        state.emit_snapshot(at)
+        in_doubt = list(fates.values()).count(UNKNOWN) if others else 0
+        state.report_losses(name, RestartLosses(others, held, in_doubt=in_doubt), at)
 
 
 def _has_fallen(counts: tuple[int, ...]) -> bool:

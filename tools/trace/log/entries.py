@@ -172,10 +172,13 @@ class Exchange:
 
 @dataclass(frozen=True)
 class RestartLosses:
-    """What all restarts so far have lost in one queue, as far as the steps do not count it."""
+    """What the counts of one queue have lacked so far, as far as the steps do not count it."""
 
-    counted: int = 0  # Only the queue's count has shown these losses, so they have no LOST step.
+    counted: int = 0  # Restarts have lost them. Only the count has shown it, so no step is LOST.
     held: int = 0  # The missing copies that a consumer had without an ack, and may have finished.
+    missing: int = 0  # The count has lacked them without a restart, and without a known cause.
+    # The copies with an UNKNOWN step that are counted already: above, or as still in the queue.
+    in_doubt: int = 0
 
 
 @dataclass(frozen=True)

@@ -456,6 +456,11 @@ def describe_missing_message(queue: str) -> str:
     return f"Ya no está en {queue}, y el tablero no sabe por qué: no lo ha visto salir."
 
 
+def describe_possibly_missing_message(queue: str, missing: int) -> str:
+    lack = "falta un mensaje" if missing == 1 else f"faltan {missing} mensajes"
+    return f"En {queue} {lack}, y su cuenta no dice si este sigue ahí."
+
+
 def describe_purge(queue: str) -> str:
     return f"Ya no está en {queue}: alguien vació la cola."
 

@@ -24,7 +24,7 @@ from tools.brokers.control.health import BOARD_CONNECTION_NAME
 from tools.brokers.control.sync_channel import DECLARE_TIMEOUT_S
 from tools.trace.log import sentences
 from tools.trace.polls.listing import fetch_topology, probe_topology
-from tools.trace.vhost.topology import Topology
+from tools.trace.vhost.topology import BrokerQueue, Topology
 
 COUNT_INTERVAL_S = 1.0
 FAST_COUNT_INTERVAL_S = 0.1  # While the tracker expects a count to change.
@@ -35,6 +35,8 @@ RECOVERY_S = 8.0  # For this long after it starts, a broker may list only some q
 # Grace periods: how long a queue may count too few messages before they are considered missing.
 GRACE_S = 1.0  # A message is counted only when it is on disk, which takes a moment.
 LISTING_GRACE_S = 8.0  # The management API's counts lag.
+# If its leader has not answered by then, a quorum queue counts zeros (docs/facts.md, broker 31).
+LEADER_TIMEOUT_S = 0.25
 
 
 @dataclass(frozen=True)
@@ -178,15 +180,24 @@ class BrokerPoller(threading.Thread):
         counts = QueueCounts(asked_at=time.time(), ready={}, consumers={})
         # A listing from before a restart still counts the messages that the restart has lost.
         is_listing_current = self._topology.asked_at > self._broker_up_since
+        uncounted = set[str]()
         for queue in self._topology.queues.values():
+            began_at = time.monotonic()
             if (queue.is_counted_from_listing and is_listing_current) or queue.kind == "stream":
                 counts.ready[queue.name] = queue.ready
-            elif reply := self._declare_passively(queue.name):
+            elif not (reply := self._declare_passively(queue.name)):
+                uncounted.add(queue.name)
+            elif _is_own_answer(queue, reply, time.monotonic() - began_at):
                 counts.ready[queue.name] = reply.message_count or 0
                 counts.consumers[queue.name] = reply.consumer_count or 0
-        uncounted = self._topology.queues.keys() - counts.ready.keys()
         if uncounted - self._uncounted:  # Probably a queue has just been deleted.
             self.refresh_topology()
         else:
             self._on_result(counts)
         self._uncounted = uncounted
+
+
+def _is_own_answer(queue: BrokerQueue, reply: Queue.DeclareOk, waited_s: float) -> bool:
+    """Return whether the counts are the queue's, and not the zeros that stand in for them."""
+    is_late = queue.kind == "quorum" and waited_s >= LEADER_TIMEOUT_S
+    return bool(reply.message_count or reply.consumer_count) or not is_late

@@ -55,6 +55,7 @@ class MessageCopy:
     since: float = 0.0  # When it arrived at its location, or was released.
     queue: str = ""  # The queue that it is in or was delivered from; "" until it is routed.
     counted_at: float = 0.0  # When a count of that queue first included it, or 0.
+    has_survived: bool = False  # It was still in that queue after a restart.
     due: float = 0.0  # Step.due
     word: str = ""  # Step.word
     exceeded_limit: str = ""  # The length limit that its queue seemed to exceed when it arrived.
@@ -74,6 +75,11 @@ class MessageCopy:
     @property
     def consumer_name(self) -> str:
         return self.holder.name if self.holder else ""
+
+    @property
+    def has_arrived(self) -> bool:
+        """Whether the broker has shown that it got the copy. The wire alone does not show that."""
+        return bool(self.confirmed or self.counted_at or self.holder)
 
     @property
     def is_replayed(self) -> bool:
@@ -191,6 +197,7 @@ class MessageCopyIndex:
         self.clear_location(copy)
         if queue != copy.queue:
             copy.counted_at = 0.0
+            copy.has_survived = False
         copy.queue = queue
         self._by_queue.setdefault(queue, {})[copy] = None
 

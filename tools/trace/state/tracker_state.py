@@ -4,10 +4,11 @@ A change to a copy is emitted as a Step. Any other change is emitted as a Snapsh
 """
 
 import math
-from collections import Counter
+from collections import Counter, deque
 from collections.abc import Callable
-from dataclasses import replace
+from dataclasses import astuple, replace
 from itertools import count
+from operator import add
 from typing import NamedTuple
 
 from common.exchange import DEAD_LETTER_QUEUE
@@ -98,9 +99,8 @@ class TrackerState:
         self._entry_numbers = count(1)
         self._queue_names = GeneratedQueueLabeler()
         self.rows = QueueRowBuilder(self._queue_names)
-        # The last two snapshots, without their number and time.
-        self._last_snapshot: Snapshot | None = None
-        self._previous_snapshot: Snapshot | None = None
+        self._last_snapshot: Snapshot | None = None  # Without its number and time.
+        self._last_untracked = deque[Counter[tuple[str, str]]](maxlen=2)  # Of the last snapshots.
         self._snapshot_version: tuple[int, float] | None = None  # None forces a new snapshot.
 
     def is_topology_current_at(self, at: float) -> bool:
@@ -145,6 +145,13 @@ class TrackerState:
     def _count_arrival(self, queue: str) -> None:
         self.ready[queue] += 1
         self.restart_counts.pop(queue, None)  # They no longer explain what the queue holds.
+
+    def report_losses(self, queue: str, losses: RestartLosses, at: float) -> None:
+        """Tell the page what a count has lacked. Call it before the steps of those copies."""
+        if losses != RestartLosses():
+            earlier = self.restart_losses.get(queue, RestartLosses())
+            self.restart_losses[queue] = RestartLosses(*map(add, astuple(earlier), astuple(losses)))
+        self.emit_snapshot(at)
 
     # ------------------------------------------------------------ steps
 
@@ -267,8 +274,8 @@ class TrackerState:
     def emit_snapshot(self, at: float) -> None:
         """Emit a snapshot if it differs from the last one.
 
-        A snapshot that counts untracked messages is emitted twice, because the page displays such
-        messages only when two consecutive snapshots agree on them."""
+        It is also repeated until two consecutive snapshots agree on the untracked messages, because
+        the page displays them only then. A copy that is no longer followed becomes one of them."""
         self._snapshot_version = self._current_snapshot_version()
         programs = tuple(
             map(
@@ -327,10 +334,10 @@ class TrackerState:
         )
         self.has_missed_messages = False
         self.uncounted_losses.clear()
-        if snapshot != self._last_snapshot or (
-            snapshot != self._previous_snapshot and self._has_untracked_messages(snapshot)
-        ):
-            self._previous_snapshot = self._last_snapshot or snapshot
+        untracked = self._count_untracked_messages(snapshot)
+        is_displayed = all(untracked <= earlier for earlier in self._last_untracked)
+        if snapshot != self._last_snapshot or not is_displayed:
+            self._last_untracked.append(untracked)
             self._last_snapshot = snapshot
             self._on_entry(replace(snapshot, n=next(self._entry_numbers), at=at))
 
@@ -375,13 +382,15 @@ class TrackerState:
             return self.refusal.explain(self.topology, self.login)
         return RefusalExplanation()
 
-    def _has_untracked_messages(self, snapshot: Snapshot) -> bool:
-        return any(
-            queue.ready > len(self.copies.ready_in_queue(queue.name))
-            or queue.unacked > self.copies.unacked[queue.name]
-            for main in snapshot.queues
-            for queue in (main, *main.retries)
-        )
+    def _count_untracked_messages(self, snapshot: Snapshot) -> Counter[tuple[str, str]]:
+        """Return how many messages have no copy, by queue and state."""
+        untracked = Counter[tuple[str, str]]()
+        for main in snapshot.queues:
+            for queue in main, *main.retries:
+                name = queue.name
+                untracked[name, QUEUED] = queue.ready - len(self.copies.ready_in_queue(name))
+                untracked[name, HELD] = queue.unacked - self.copies.unacked[name]
+        return +untracked
 
     def _unacked_counts(self) -> dict[str, int]:
         """Return the number of unacknowledged deliveries of each queue."""
