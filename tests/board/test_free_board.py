@@ -130,7 +130,8 @@ def test_a_queue_says_that_an_unconfirmed_event_is_missing_and_keeps_the_confirm
         refused, accepted = connection.channel(), connection.channel()
         refused.basic_publish("", "pedidos", "Nuria", pika.BasicProperties(user_id="nadie"))
         accepted.basic_publish("", "pedidos", "Pablo")
-        wait_until(lambda: connection.process_data_events() or refused.is_closed, "the refusal")
+        with pytest.raises(pika.exceptions.ChannelClosedByBroker, match="user_id"):
+            wait_until(connection.process_data_events, "the refusal")
         missing = box(page, "pedidos").locator(".note .lacking")
         expect(missing).to_be_visible()
     expect(missing).to_have_text("falta 1")
@@ -155,7 +156,7 @@ def test_a_saved_page_has_the_live_pages_boxes_after_the_names_were_freed(studen
 
     folder = shutil.copytree(PROJECT, tmp_path / "proyecto")
     source = (folder / "rabbit.py").read_text("utf-8")
-    (folder / "rabbit.py").write_text(source.replace("delay_s * 1000", "delay_s * 5"), "utf-8")
+    (folder / "rabbit.py").write_text(source.replace("delay_s * 1000", "delay_s * 25"), "utf-8")
 
     def launch(*words):
         environment = kit.environment(RABBITMQ_URL=student.url)
@@ -165,6 +166,8 @@ def test_a_saved_page_has_the_live_pages_boxes_after_the_names_were_freed(studen
     assert launch("setup_queues.py").end() == 0
     for script in "email_consumer_simple", "loyalty_consumer_simple", "analytics_consumer":
         launch(f"{script}.py").wait_for("escucha")
+    expect(page.locator(".consumers.foreign .program:not(.gone)")).to_have_count(3)
+    expect(page.locator(".retry").filter(visible=True)).to_have_count(9)
     assert launch("simulate_fail_publisher.py", "--count", "3").end() == 0
     kit.wait_for_depth("dead_letter_queue", 9)
     expect(box(page, "dead_letter_queue")).to_contain_text("recibió 9 fallidos")
