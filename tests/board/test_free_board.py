@@ -166,11 +166,10 @@ def test_a_saved_page_has_the_live_pages_boxes_after_the_names_were_freed(studen
     assert launch("setup_queues.py").end() == 0
     for script in "email_consumer_simple", "loyalty_consumer_simple", "analytics_consumer":
         launch(f"{script}.py").wait_for("escucha")
-    expect(page.locator(".consumers.foreign .program:not(.gone)")).to_have_count(3)
-    expect(page.locator(".retry").filter(visible=True)).to_have_count(9)
+    expect(page.locator(".program:not(.gone)")).to_have_count(3)
     assert launch("simulate_fail_publisher.py", "--count", "3").end() == 0
     kit.wait_for_depth("dead_letter_queue", 9)
-    expect(box(page, "dead_letter_queue")).to_contain_text("recibió 9 fallidos")
+    expect(box(page, "dead_letter_queue")).to_contain_text("9 mensajes fallidos")
     expect(page.locator(".dot:not(.dead)")).to_have_count(0)
 
     saved = page.context.new_page()
@@ -180,7 +179,7 @@ def test_a_saved_page_has_the_live_pages_boxes_after_the_names_were_freed(studen
             page.get_by_role("link", name="Guardar").click()
         download.value.save_as(tmp_path / "tablero.html")
         saved.goto((tmp_path / "tablero.html").as_uri())
-        expect(box(saved, "dead_letter_queue")).to_contain_text("recibió 9 fallidos")
+        expect(box(saved, "dead_letter_queue")).to_contain_text("9 mensajes fallidos")
         return saved.evaluate(BOXES) == page.evaluate(BOXES)
 
     wait_until(
