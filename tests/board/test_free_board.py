@@ -25,7 +25,8 @@ BOXES = """() => [...document.querySelectorAll("#diagram :is(.queue, .consumers,
     .map((box) => [box.ariaLabel, ...[...box.querySelectorAll(
         "h3, .count, .note > *, .arrivals, .waits, .points, .nobody > p, .outcomes")]
         .filter((part) => part.checkVisibility())
-        .map((part) => part.matches(".outcomes") ? part.title : part.textContent)])
+        .map((part) => part.matches(".outcomes") ? part.title : part.textContent)
+        .filter(Boolean)])
     .sort()"""
 
 
