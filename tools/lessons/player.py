@@ -39,7 +39,7 @@ EXTERNAL_BROKER_HINT = (
 # This long after the user has acted, the page says what the task is waiting for, and offers its
 # button again. Any sooner, that would give away the answer to the step's question.
 TASK_TIMEOUT_S = 20
-RESTART_TIMEOUT_S = 90  # the same, while the broker is down for a restart
+START_TIMEOUT_S = 90  # the same, while the broker that the task starts or restarts is down
 MAX_REPLAYS = 3  # the default of dead_letter_consumer.py --max-replays
 
 
@@ -52,7 +52,7 @@ class TaskStatus(TypedDict, total=False):
     setting: str  # the line of .env without which the board does not see that command
     under_way: bool  # the right button was pressed, and its result is awaited
     was_pressed: bool  # the right button, however long ago
-    awaited: str  # what a restart is waiting for, with the seconds so far; otherwise ""
+    awaited: str  # what the broker is about to do, with the seconds so far; otherwise ""
     detour: str  # a hint after a mistake
     has_ended_wrong: bool  # a message has ended in another way than the task needs
     explanation: str  # what has happened so far, and why this task follows
@@ -110,7 +110,7 @@ class StepPlayer:
         self._rate = 0
         self._pressed_at: float | None = None  # when the task's button was last pressed
         self._acted_at: float | None = None  # the same for any button, or for a terminal
-        self._is_restarting = False  # the task asks for a restart, and its button was pressed
+        self._is_starting_broker = False  # the task's button for a start or a restart was pressed
         self._is_broker_button_refused = False
         self._has_rate = any(task.action["do"] == "rate" for task in self.step.tasks)
         self.has_outbox = any(task.action["do"] == "register" for task in self.step.tasks)
@@ -147,6 +147,15 @@ class StepPlayer:
         return bool(
             self.current_task and self.current_task.until and self.current_task.until.stopped
         )
+
+    @property
+    def _is_broker_on_its_way(self) -> bool:
+        return self._is_starting_broker and self._observer.snapshot.broker == "down"
+
+    @property
+    def _is_overdue(self) -> bool:
+        timeout_s = START_TIMEOUT_S if self._is_broker_on_its_way else TASK_TIMEOUT_S
+        return self._acted_at is not None and time.monotonic() >= self._acted_at + timeout_s
 
     def handle_trace_entry(self, entry: LogEntry) -> None:
         if self.current_task:
@@ -202,9 +211,8 @@ class StepPlayer:
             return request
         self._acted_at = time.monotonic()
         if request["do"] == "broker":
-            self._is_restarting = (
-                request.get("act") == self.current_task.action.get("act") == "restart"
-            )
+            is_expected = request.get("act") == self.current_task.action.get("act")
+            self._is_starting_broker = is_expected and request.get("act") != "kill"
         remedies = ("kill",) if self._needs_broker_down else ("start", "thaw")
         if request.get("act") in remedies and request["act"] != self.current_task.action.get("act"):
             self._button_hint = ""
@@ -270,7 +278,8 @@ class StepPlayer:
             status["button"] = actions.button_label(action)
             status["explanation"] = task.explanation
             status["was_pressed"] = self._pressed_at is not None
-            status["under_way"], status["awaited"] = self._pending_action_status()
+            status["under_way"] = self._pressed_at is not None and not self._is_overdue
+            status["awaited"] = self._describe_awaited_broker(task.action)
             status["go_on"] = "Ya está" if is_command_repeated or not task.until else ""
             if self._relay_url and action.get("command", "").startswith("python"):
                 status["setting"] = f"RABBITMQ_URL={self._relay_url}"
@@ -279,18 +288,16 @@ class StepPlayer:
                 status["button"] = status["instruction"] = ""
         return status
 
-    def _pending_action_status(self) -> tuple[bool, str]:
-        """Return whether the result of the task's button is awaited, and a label for a restart."""
-        if self._pressed_at is None:
-            return False, ""
+    def _describe_awaited_broker(self, action: Action) -> str:
+        """Return the label of the task's button while the broker stops or starts, or else ""."""
+        if self._pressed_at is None or not self._is_starting_broker:
+            return ""
         waited_s = time.monotonic() - self._pressed_at
-        if self._is_restarting and self._observer.snapshot.broker == "down":
-            label = f"Esperando a que el broker arranque… {waited_s:.0f} s"
-            return waited_s < RESTART_TIMEOUT_S, label
-        if self._is_restarting and not self._observer.was_down:
-            label = f"Esperando a que el broker se detenga… {waited_s:.0f} s"
-            return waited_s < TASK_TIMEOUT_S, label
-        return waited_s < TASK_TIMEOUT_S, ""
+        if self._is_broker_on_its_way:
+            return f"Esperando a que el broker arranque… {waited_s:.0f} s"
+        if action["act"] == "restart" and not self._observer.was_down:
+            return f"Esperando a que el broker se detenga… {waited_s:.0f} s"
+        return ""
 
     def _complete_task(self) -> None:
         if self.current_task and self.current_task.action["do"] == "rate":
@@ -302,7 +309,7 @@ class StepPlayer:
         self._button_hint = ""
         self._pressed_at = None
         self._acted_at = None
-        self._is_restarting = False
+        self._is_starting_broker = False
         self._observer.reset_for_new_task()
         if task := self.current_task:
             if actions.KINDS[task.action["do"]].publishes:
@@ -329,7 +336,7 @@ class StepPlayer:
         """Return what keeps the current task from completing, and an action that resolves it.
 
         The hint is "" if nothing is known to be wrong."""
-        if self._is_restarting:  # a restart takes the broker and its clients away briefly
+        if self._is_starting_broker:  # the broker and its clients are away for a while
             return self._button_hint, None
         broker = self._observer.snapshot.broker
         if self._needs_broker_down and broker != "down" and action["do"] != "broker":
@@ -354,9 +361,7 @@ class StepPlayer:
 
     def _extend_hint_if_overdue(self, task: LessonTask, hint: str) -> str:
         """Return the hint, with the unmet conditions and a likely cause if the task is overdue."""
-        if not task.until or self._acted_at is None or self._pending_action_status()[0]:
-            return hint
-        if time.monotonic() < self._acted_at + TASK_TIMEOUT_S:
+        if not (task.until and self._is_overdue):
             return hint
         awaited = waiting.describe_unmet_conditions(task.until, self._observer)
         return f"{awaited} {hint or waiting.explain_why_unmet(task.until, self._observer)}".strip()

@@ -45,6 +45,7 @@ DISPLAY_NAMES_BY_ALIAS = {
     EXCHANGE: "el exchange",
 }
 FALLBACK_HINT = "Si no avanza, pulsa «Repetir»."
+NO_BROKER_HINT = f"El broker todavía no contesta. {FALLBACK_HINT}"
 
 
 def describe_unmet_conditions(conditions: CompletionConditions, observer: ConditionChecker) -> str:
@@ -78,6 +79,8 @@ def describe_unmet_conditions(conditions: CompletionConditions, observer: Condit
 
 def explain_why_unmet(conditions: CompletionConditions, observer: ConditionChecker) -> str:
     """Return a sentence about the likeliest reason why the conditions are not true yet."""
+    if observer.snapshot.broker != "up" and not conditions.stopped:
+        return NO_BROKER_HINT  # no program can be connected
     return next(
         _reasons_why_unmet(observer.unmet_conditions(conditions), observer.snapshot), FALLBACK_HINT
     )
