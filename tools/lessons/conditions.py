@@ -84,6 +84,11 @@ class CompletionConditions:
         counted = {name.split()[0] for name in self.counts if " " in name}
         return counted | (self.paths.keys() - {EXCHANGE})
 
+    @property
+    def fills_outbox(self) -> bool:
+        """Whether events must wait in the outbox, which a running broker would take from it."""
+        return self.counts.get(OUTBOX, "0") not in ("0", "0+", "bajan") and not self.restarted
+
 
 class QueueAliasRegistry:
     """The queues that the conditions of one lesson may name without a warning.

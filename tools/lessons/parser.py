@@ -90,6 +90,7 @@ class LessonTask:
     action: actions.Action
     until: conditions.CompletionConditions | None
     explanation: str = ""  # what has happened so far, and why this action follows
+    is_broker_down: bool = False  # the lesson means the broker to be down when it is complete
 
 
 @dataclass
@@ -424,7 +425,7 @@ def _parse_subscribers(
 
 def _parse_tasks(value: MultilineValue, queues: conditions.QueueAliasRegistry) -> list[LessonTask]:
     """Parse the key `haz`. Lines that begin with > explain the task that follows them."""
-    tasks = []
+    tasks: list[LessonTask] = []
     explanation: list[str] = []
     outbox_lines = []
     for line in value.non_empty_lines:
@@ -447,12 +448,25 @@ def _parse_tasks(value: MultilineValue, queues: conditions.QueueAliasRegistry) -
                 )
             if until and conditions.OUTBOX in until.counts:
                 outbox_lines.append(line)
-            tasks.append(LessonTask(action, until, " ".join(filter(None, explanation))))
+            is_down = _is_broker_down_after(action, until, bool(tasks and tasks[-1].is_broker_down))
+            if until:
+                until.stopped = is_down
+            tasks.append(LessonTask(action, until, " ".join(filter(None, explanation)), is_down))
             explanation = []
     if not any(task.action["do"] == "register" for task in tasks):
         for line in outbox_lines:
             line.add_warning("«bandeja» cuenta siempre 0 en un paso que no usa «registrar»")
     return tasks
+
+
+def _is_broker_down_after(
+    action: actions.Action, until: conditions.CompletionConditions | None, was_down: bool
+) -> bool:
+    """Return whether a task leaves the broker down. `was_down` says that of the task before it.
+
+    A stopped broker stays so until a task starts it, or waits for something that needs it."""
+    is_down = action["act"] == "kill" if action["do"] == "broker" else was_down
+    return (until.stopped or (is_down and until.fills_outbox)) if until else is_down
 
 
 def _split_action_and_conditions(line: SourceLine) -> tuple[str, str]:

@@ -143,12 +143,6 @@ class StepPlayer:
         return has_acted or self._completed_tasks > self._first_task
 
     @property
-    def _needs_broker_down(self) -> bool:
-        return bool(
-            self.current_task and self.current_task.until and self.current_task.until.stopped
-        )
-
-    @property
     def _is_broker_on_its_way(self) -> bool:
         return self._is_starting_broker and self._observer.snapshot.broker == "down"
 
@@ -213,7 +207,7 @@ class StepPlayer:
         if request["do"] == "broker":
             is_expected = request.get("act") == self.current_task.action.get("act")
             self._is_starting_broker = is_expected and request.get("act") != "kill"
-        remedies = ("kill",) if self._needs_broker_down else ("start", "thaw")
+        remedies = ("kill",) if self.current_task.is_broker_down else ("start", "thaw")
         if request.get("act") in remedies and request["act"] != self.current_task.action.get("act"):
             self._button_hint = ""
             self._pressed_at = None
@@ -266,7 +260,7 @@ class StepPlayer:
             "shows_queue_types": self.lesson.has_classic_queues,
         }
         if task:
-            hint, remedy = self._choose_hint(task.action)
+            hint, remedy = self._choose_hint(task)
             status["detour"] = hint if remedy else self._extend_hint_if_overdue(task, hint)
             status["has_ended_wrong"] = bool(self._wrong_outcome_hint()[0])
             action = remedy or task.action
@@ -332,16 +326,16 @@ class StepPlayer:
 
     # ------------------------------------------------------------ hints
 
-    def _choose_hint(self, action: Action) -> tuple[str, Action | None]:
+    def _choose_hint(self, task: LessonTask) -> tuple[str, Action | None]:
         """Return what keeps the current task from completing, and an action that resolves it.
 
         The hint is "" if nothing is known to be wrong."""
         if self._is_starting_broker:  # the broker and its clients are away for a while
             return self._button_hint, None
-        broker = self._observer.snapshot.broker
-        if self._needs_broker_down and broker != "down" and action["do"] != "broker":
+        action, broker = task.action, self._observer.snapshot.broker
+        if task.is_broker_down and task.until and broker != "down" and action["do"] != "broker":
             return STOP_HINT
-        if self._needs_broker_down or action.get("act") == "start":
+        if task.is_broker_down or action.get("act") == "start":
             return self._button_hint, None
         if hint := BROKER_HINTS.get(broker):
             return hint
