@@ -110,6 +110,7 @@ class LessonController:
         self._progress = Progress(settings.state_dir)
         self._configured_queue_type = settings.queue_type
         self._player: StepPlayer | None = None
+        self._broker_counts: dict[str, int] | None = None  # the latest since the broker started
         self._has_chosen = False
         self._has_lost_broker = False  # see _is_publisher_waiting()
         self._preparing = ""
@@ -121,10 +122,23 @@ class LessonController:
         """Pass an entry of the trace to the current step."""
         self.inventory.handle_trace_entry(entry)
         with self._player_lock:
+            if isinstance(entry, Snapshot) and entry.broker == "down":
+                self._broker_counts = None
             if self._player:
                 self._player.handle_trace_entry(entry)
                 if isinstance(entry, Step) and _is_from_example_program(entry, self._player.step):
                     self._work.record_published_event(entry.message)
+
+    def handle_broker_counts(self, ready: dict[str, int]) -> None:
+        """Pass the broker's own count of each queue's ready messages to the current step."""
+        with self._player_lock:
+            self._broker_counts = ready
+            if self._player:
+                self._player.handle_broker_counts(ready)
+
+    def awaits_broker_counts(self) -> bool:
+        with self._player_lock:
+            return bool(self._player and self._player.awaits_broker_counts)
 
     def pass_request_to_step(self, request: Request) -> Request:
         """Pass a request to the current step, and return it with the options that the step adds."""
@@ -231,7 +245,9 @@ class LessonController:
                 if not keeps_counts:
                     self._reset_page_counters()
             with self._player_lock:
-                self._player = StepPlayer(lesson, number, self._latest_snapshot, self.relay_url)
+                self._player = StepPlayer(
+                    lesson, number, self._latest_snapshot, self.relay_url, self._broker_counts
+                )
                 self._save_progress(self._player)
         return lesson.title
 

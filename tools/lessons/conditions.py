@@ -181,9 +181,14 @@ def queue_alias(queue: str) -> str:
 
 
 class ConditionChecker:
-    """Checks conditions against what has happened on the broker since a lesson step began."""
+    """Checks conditions against what has happened on the broker since a lesson step began.
 
-    def __init__(self, snapshot: Snapshot) -> None:
+    A snapshot counts a message as soon as the wire shows it, although the broker may never keep it.
+    So a number of ready messages must also hold in `broker_counts`, the broker's latest own count
+    of each queue. That is None if the broker has not counted since it started."""
+
+    def __init__(self, snapshot: Snapshot, broker_counts: dict[str, int] | None = None) -> None:
+        self.broker_counts = broker_counts
         # Message id -> queue alias -> keywords. The newest message is the last.
         self._paths: dict[str, dict[str, list[str]]] = {}
         self._copies: dict[str, tuple[str, str]] = {}  # copy id -> queue alias and last state
@@ -230,12 +235,21 @@ class ConditionChecker:
             counts={
                 name: expected
                 for name, expected in conditions.counts.items()
-                if not self._is_count_condition_met(name, expected)
+                if not self._is_count_as_expected(name, expected, self._counts[name])
+                or not self._does_broker_agree(name, expected)
             },
             paths=paths,
             published=conditions.published if len(self.published) < conditions.published else 0,
             restarted=conditions.restarted and not self.was_down,
             stopped=conditions.stopped and self.snapshot.broker != "down",
+        )
+
+    def has_unconfirmed_count(self, conditions: CompletionConditions) -> bool:
+        """Return whether a count is as expected in the snapshot, but not yet for the broker."""
+        return any(
+            self._is_count_as_expected(name, expected, self._counts[name])
+            for name, expected in conditions.counts.items()
+            if not self._does_broker_agree(name, expected)
         )
 
     def count_matching_messages(self, criteria: dict[str, list[str]]) -> int:
@@ -277,7 +291,9 @@ class ConditionChecker:
         self.snapshot = snapshot
         self._counts = counts
         self._counts[OUTBOX] = self._outbox
-        self.was_down |= snapshot.broker == "down"
+        if snapshot.broker == "down":
+            self.was_down = True
+            self.broker_counts = None
         for name, count in self._counts.items():
             minimum, maximum = self._ranges.get(name, (count, count))
             self._ranges[name] = min(minimum, count), max(maximum, count)
@@ -309,8 +325,18 @@ class ConditionChecker:
         queues = {program.id: program.queue for program in self.snapshot.programs}
         return queue_alias(queues.get(name, "") if kind == "program" else name)
 
-    def _is_count_condition_met(self, name: str, expected: str) -> bool:
-        count = self._counts[name]
+    def _does_broker_agree(self, name: str, expected: str) -> bool:
+        """The broker has a say only about ready messages, and only while it runs."""
+        alias, _, kind = name.rpartition(" ")
+        if kind != "listos" or self.snapshot.broker == "down":
+            return True
+        if self.broker_counts is None:
+            return False
+        queues = [queue.name for queue in self.snapshot.queues if queue_alias(queue.name) == alias]
+        count = sum(self.broker_counts.get(queue, 0) for queue in queues)
+        return self._is_count_as_expected(name, expected, count)
+
+    def _is_count_as_expected(self, name: str, expected: str, count: int) -> bool:
         minimum, maximum = self._ranges.get(name, (count, count))
         if expected == "suben":
             return count >= minimum + MIN_TREND

@@ -93,16 +93,21 @@ class StepPlayer:
     """Tracks the user's progress through the tasks of step `number` of a lesson.
 
     `relay_url` is set if the kit did not start the broker. The board then cannot stop it, and sees
-    only the programs that connect to that URL."""
+    only the programs that connect to that URL. For `broker_counts`, see ConditionChecker."""
 
     def __init__(
-        self, lesson: Lesson, number: int, snapshot: Snapshot, relay_url: str = ""
+        self,
+        lesson: Lesson,
+        number: int,
+        snapshot: Snapshot,
+        relay_url: str = "",
+        broker_counts: dict[str, int] | None = None,
     ) -> None:
         self._relay_url = relay_url
         self.lesson = lesson
         self.number = number
         self.step = lesson.steps[number]
-        self._observer = ConditionChecker(snapshot)
+        self._observer = ConditionChecker(snapshot, broker_counts)
         self._completed_tasks = 0
         self._is_answer_hidden = bool(self.step.question and not self.step.tasks)
         self._button_hint = ""  # what was wrong with the last button that was pressed
@@ -138,6 +143,12 @@ class StepPlayer:
         return not self.current_task and not self._is_answer_hidden
 
     @property
+    def awaits_broker_counts(self) -> bool:
+        """Whether the board has a count that the task asks for, and the broker has yet to agree."""
+        task = self.current_task
+        return bool(task and task.until and self._observer.has_unconfirmed_count(task.until))
+
+    @property
     def _has_begun(self) -> bool:
         has_acted = self._presses > 0 or self._acted_at is not None
         return has_acted or self._completed_tasks > self._first_task
@@ -171,6 +182,10 @@ class StepPlayer:
         ) != _external_program_ids(before)
         if is_typed or (self._acted_at is not None and snapshot.broker != before.broker):
             self._acted_at = time.monotonic()
+
+    def handle_broker_counts(self, ready: dict[str, int]) -> None:
+        self._observer.broker_counts = ready
+        self.complete_satisfied_tasks()
 
     def record_outbox_size(self, waiting: int) -> None:
         self._observer.record_outbox_size(waiting)

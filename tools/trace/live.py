@@ -31,14 +31,19 @@ class LiveTracker:
     The caller supplies the wire events. One background thread polls the broker, and another one
     advances the time. A lock ensures that only one thread uses the tracker at a time.
 
-    A count is left out if `is_misleading` says so of the time at which it was asked for."""
+    A count is left out if `is_misleading` says so of the time at which it was asked for. The
+    others also go to `on_counts`, and follow each other closely while `awaits_counts` says so."""
 
     def __init__(
         self,
         settings: ScriptSettings,
         on_entry: Callable[[LogEntry], None],
         is_misleading: Callable[[float], bool] = lambda _: False,
+        on_counts: Callable[[dict[str, int]], None] = lambda _: None,
+        awaits_counts: Callable[[], bool] = lambda: False,
     ) -> None:
+        self._on_counts = on_counts
+        self._awaits_counts = awaits_counts
         self._is_misleading = is_misleading
         self._on_entry = on_entry
         self._lock = threading.Lock()
@@ -91,10 +96,13 @@ class LiveTracker:
                     self._poller.refresh_topology()
             elif not self._is_misleading(result.asked_at):
                 self.tracker.handle_counts(result, at)
+                self._on_counts(result.ready)
 
     def _tick_until_closed(self) -> None:
         while not self._closed.wait(TICK_INTERVAL_S):
             with self._lock_and_print_errors() as at:
                 self.tracker.apply_timeouts(at)
-                self._poller.set_fast_polling(self.tracker.inference.expects_count_change(at))
                 self.state.emit_snapshot(at)
+                self._poller.set_fast_polling(
+                    self.tracker.inference.expects_count_change(at) or self._awaits_counts()
+                )
