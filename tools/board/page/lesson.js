@@ -29,6 +29,7 @@ export class LessonPanel {
     this._playing = null; // the step as it is shown
     this._since = 0;
     this._ahead = null; // the progress that the picture has yet to show
+    this._obstacle = {why: "", position: 0, isSure: true}; // to the task's button
     this._pending = 0; // requests without an answer
     this._doubledUntil = 0; // until then, a press of the blue button repeats the one before
     this._polls = this._lastPoll = 0;
@@ -137,6 +138,7 @@ export class LessonPanel {
       this._playing = status.playing;
       this._since = status.since;
     }
+    this._noteObstacle(status.position);
     document.body.classList.toggle("hides-diagram", Boolean(this._playing?.hides_diagram));
     document.body.classList.toggle("shows-queue-types", Boolean(this._playing?.shows_queue_types));
     if (isPlaying) {
@@ -168,6 +170,17 @@ export class LessonPanel {
     return this._ahead !== null;
   }
 
+  // The buttons know only what the page has read of the log. So what they say against the task's
+  // order counts once the picture has reached the moment at which they first said it.
+  _noteObstacle(position) {
+    const order = this._playing?.next_order;
+    const why = order ? this._buttons.whyNot(order) : "";
+    if (why !== this._obstacle.why) {
+      this._obstacle = {why, position, isSure: !why};
+    }
+    this._obstacle.isSure ||= this._hasShown(this._obstacle.position);
+  }
+
   _show(playing, management) {
     const {lesson, step, steps, title, context, question, text, notes, done, task, tasks, presses,
       order, button, instruction = "", explanation = "", detour = ""} = playing;
@@ -179,7 +192,7 @@ export class LessonPanel {
     say("context", (done && question) || detour ? "" : context);
     say("question", question);
     say("text", done ? text : detour || this._ahead ? "" : explanation);
-    say("detour", this._ahead ? "" : detour || this._obstacle());
+    say("detour", this._ahead ? "" : detour || this._whyNot());
     say("instruction", button || this._ahead ? "" : instruction);
     byId("lesson-done").hidden = !(done && tasks);
     byId("previous").disabled = step === 0;
@@ -212,13 +225,13 @@ export class LessonPanel {
 
   _isWaiting() {
     const {under_way: underWay, detour, go_on: goOn} = this._playing;
-    return this._pending > 0 || this._ahead !== null || (underWay && !detour && !goOn);
+    return this._pending > 0 || this._ahead !== null || !this._obstacle.isSure
+      || (underWay && !detour && !goOn);
   }
 
   // Why the button of the task cannot be pressed, if it cannot.
-  _obstacle() {
-    const {next_order: order} = this._playing;
-    return order && !this._isWaiting() ? this._buttons.whyNot(order) : "";
+  _whyNot() {
+    return this._isWaiting() ? "" : this._obstacle.why;
   }
 
   // The one button that comes next.
@@ -252,7 +265,7 @@ export class LessonPanel {
       return {label: step + 1 < steps ? "Continuar" : "Terminar la lección",
         press: () => this._enter(step + 1)};
     }
-    if (this._obstacle()) {
+    if (this._whyNot()) {
       return {label: "Empezar el paso de nuevo", press: () => this._enter(step)};
     }
     if (goOn && (!button || this._playing.was_pressed)) {
