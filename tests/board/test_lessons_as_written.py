@@ -76,7 +76,7 @@ def test_the_blue_button_of_a_new_board_goes_on_at_the_step_that_was_left(start)
     reader.page.goto("about:blank")
     assert reader.board.process.interrupt() == 0
     reader = start(QUESTIONS)
-    reader.press("Seguir en el paso 2 de 3")
+    reader.press("Seguir en el paso 2 de «Mía»")
     reader.is_at(1)
 
 

@@ -52,7 +52,7 @@ def store_rehearsal(kit: Kit) -> None:
 def test_a_class_that_is_prepared_after_a_rehearsal_starts_at_step_one(kit: Kit, page: Any) -> None:
     store_rehearsal(kit)
     reader = at_school(page, kit)
-    expect(page.locator("#begin")).to_have_text("Seguir en el paso 6 de 11")
+    expect(page.locator("#begin")).to_have_text(f"Seguir en el paso 6 de «{CLASS.title}»")
     page.get_by_text("elegir un experimento").click()
     assert reader.press("Preparar la clase")
     page.goto("about:blank")

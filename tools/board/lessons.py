@@ -49,6 +49,7 @@ class LessonSummary(TypedDict, total=False):
     title: str
     done: list[bool]  # for each step
     step: int  # at which it goes on
+    is_latest: bool  # it was played last
     summary: str  # what was learned
     outlook: str  # what comes next
     command: str  # what to type next, if no lesson follows
@@ -220,6 +221,7 @@ class LessonController:
                     "title": lesson.title,
                     "done": self._progress.completion_by_step(lesson),
                     "step": self._progress.step_to_resume(lesson),
+                    "is_latest": file.name == self._progress.latest_lesson,
                     "summary": lesson.texts.get("resumen", ""),
                     "outlook": lesson.texts.get("después", ""),
                     "command": use_venv_python(lesson.texts.get("comando", "")),

@@ -19,12 +19,18 @@ class Progress:
     def __init__(self, state_dir: Path) -> None:
         self._file = state_dir / "lecciones.json"
         self._titles: dict[str, set[str]] = {}  # of the complete steps
-        self._positions: dict[str, str | None] = {}  # a title, or None after the last step
+        # A title, or None after the last step. The lesson that was played last is the last key.
+        self._positions: dict[str, str | None] = {}
         with suppress(OSError, ValueError, TypeError, AttributeError):  # missing or damaged
             stored = json.loads(self._file.read_bytes())
             positions = stored.pop(POSITIONS, {})
             self._titles = {name: set(map(str, titles)) for name, titles in stored.items()}
             self._positions = dict(positions.items())
+
+    @property
+    def latest_lesson(self) -> str:
+        """The name of the lesson that was played last, or ""."""
+        return next(reversed(self._positions), "")
 
     def completion_by_step(self, lesson: Lesson) -> list[bool]:
         """Return whether each step of the lesson is complete."""
@@ -61,9 +67,11 @@ class Progress:
         """Add the titles and set the position. The file is written only if that changes it."""
         titles = self._titles.setdefault(lesson.name, set())
         position = lesson.steps[number].title if number < len(lesson.steps) else None
-        if completed <= titles and position == self._positions.get(lesson.name):
+        is_in_place = lesson.name == self.latest_lesson and position == self._positions[lesson.name]
+        if completed <= titles and is_in_place:
             return
         titles |= completed
+        self._positions.pop(lesson.name, None)
         self._positions[lesson.name] = position
         stored = {**self._titles, POSITIONS: self._positions}
         try:

@@ -34,7 +34,9 @@ export async function welcome(run, open, {withList = false, ended = ""} = {}) {
   };
   const playable = lessons.filter(({name}) => name);
   const index = playable.findIndex(({name}) => name === ended);
-  const next = playable[index]?.command ? undefined : playable[index + 1];
+  const interrupted = playable.find(({is_latest: isLatest, step}) => isLatest && step);
+  const following = playable[index]?.command ? undefined : playable[index + 1];
+  const next = index < 0 ? interrupted ?? playable[0] : following;
   showEnding(playable[index]);
   setText(byId("begin"), index < 0 ? describeStart(next) : `Seguir con «${next?.title}»`);
   setText(byId("begin-again"), index < 0 ? AGAIN : `Empezar «${next?.title}» desde el principio`);
@@ -62,7 +64,7 @@ export async function welcome(run, open, {withList = false, ended = ""} = {}) {
 }
 
 function describeStart(lesson) {
-  return lesson?.step ? `Seguir en el paso ${lesson.step + 1} de ${lesson.done.length}`
+  return lesson?.step ? `Seguir en el paso ${lesson.step + 1} de «${lesson.title}»`
     : "Empezar la lección";
 }
 
