@@ -79,6 +79,7 @@ MAX_EXCERPTS = 4
 MAX_CACHED_LESSONS = 64
 MIN_CHOICES = 2
 MAX_CHOICES = 4
+WORK_WITHOUT_BROKER = ("register", "type", "interrupt")  # values of Action.do
 
 
 @dataclass
@@ -464,8 +465,8 @@ def _is_broker_down_after(
 ) -> bool:
     """Return whether a task leaves the broker down. `was_down` says that of the task before it.
 
-    A stopped broker stays so until a task starts it, or waits for something that needs it."""
-    is_down = action["act"] == "kill" if action["do"] == "broker" else was_down
+    A stopped broker stays so until the action or the conditions of a task need it."""
+    is_down = action.get("act") == "kill" or (was_down and action["do"] in WORK_WITHOUT_BROKER)
     return (until.stopped or (is_down and until.fills_outbox)) if until else is_down
 
 
