@@ -3,9 +3,11 @@
 import json
 import re
 import sys
+import time
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
+from types import SimpleNamespace
 
 import pytest
 
@@ -606,7 +608,7 @@ def test_an_overdue_task_says_what_it_waits_for_and_what_is_in_its_way(
 ):
     lesson = lesson_of(tmp_path, f"[a]\nhaz = $ python mio.py -> {conditions}")
     before = Snapshot(0, 0, "up", "", (Queue("pedidos_queue"),), (replace(program, id="earlier"),))
-    player = StepPlayer(lesson, 0, before)
+    player = StepPlayer(lesson, 0, before, broker_counts={"pedidos_queue": 0})
     with monkeypatch.context() as patch:
         patch.setattr("tools.lessons.player.TASK_TIMEOUT_S", 0)
         assert not player.status()["detour"]  # the user has done nothing yet
@@ -661,3 +663,97 @@ def test_a_task_that_needs_the_broker_down_waits_for_that_and_for_the_outbox(tmp
     player.record_outbox_size(1)
     player.complete_satisfied_tasks()
     assert player.is_done
+
+
+def with_ready(ready, broker="up"):
+    queue = Queue("email_queue", ready, retries=(Queue("email_queue.retry.1s"),))
+    return Snapshot(0, 0, broker, "", (queue,), ())
+
+
+@pytest.mark.parametrize("expected", ["10", "10+", "suben"])
+@pytest.mark.parametrize("kept, is_done", [(2, False), (10, True)])
+def test_ready_messages_complete_a_task_only_once_the_broker_has_counted_them(
+    tmp_path, expected, kept, is_done
+):
+    lesson = lesson_of(tmp_path, f"[a]\nhaz = publicar -> email listos {expected}")
+    player = StepPlayer(lesson, 0, with_ready(0), broker_counts={"email_queue": 0})
+    player.handle_trace_entry(with_ready(0))
+    assert not player.awaits_broker_counts
+    player.handle_trace_entry(with_ready(10))
+    assert player.awaits_broker_counts and not player.is_done
+    player.handle_broker_counts({"email_queue": kept, "email_queue.retry.1s": 8})
+    player.handle_trace_entry(with_ready(kept))
+    assert (player.is_done, player.awaits_broker_counts) == (is_done, False)
+
+
+def test_a_count_from_before_a_restart_says_nothing_about_what_has_survived(tmp_path):
+    lesson = lesson_of(tmp_path, "[a]\nhaz = reiniciar -> broker reiniciado, email listos 10")
+    player = StepPlayer(lesson, 0, with_ready(10), broker_counts={"email_queue": 10})
+    for broker in "down", "up":
+        player.handle_trace_entry(with_ready(10, broker))
+    assert not player.is_done
+    player.handle_broker_counts({"email_queue": 10})
+    assert player.is_done
+
+
+def test_a_stopped_broker_is_not_asked_for_a_count(tmp_path):
+    lesson = lesson_of(tmp_path, "[a]\nhaz = matar broker -> broker parado, email listos 3")
+    player = StepPlayer(lesson, 0, with_ready(3))
+    player.handle_trace_entry(with_ready(3, "down"))
+    assert player.is_done
+
+
+@pytest.mark.parametrize("kill", ["matar broker", "matar broker -> broker parado"])
+@pytest.mark.parametrize(
+    "task, button, is_done",
+    [
+        ("registrar -> bandeja 1", "Registrar a Ana", True),
+        ("registrar -> bandeja 1+, email consumidores 0", "Registrar a Ana", True),
+        ("registrar", "Registrar a Ana", False),
+        ("$ python mio.py", "", False),
+        ("registrar -> email: ack, bandeja 0", "Arrancar el broker", False),
+        ("publicar", "Arrancar el broker", False),
+        ("$ python kit.py broker up -> email listos 0", "Arrancar el broker", False),
+    ],
+)
+def test_a_killed_broker_stays_down_until_a_task_needs_it(tmp_path, kill, task, button, is_done):
+    player = StepPlayer(lesson_of(tmp_path, f"[a]\nhaz = {kill}\n  {task}"), 0, with_ready(0))
+    player.handle_trace_entry(with_ready(0, "down"))
+    if player.status()["task"] == 0:
+        assert not player.status()["detour"]
+        player.handle_continue_button()
+    assert player.status()["button"] == button
+    player.record_outbox_size(1)
+    player.complete_satisfied_tasks()
+    assert player.is_done == is_done
+
+
+@pytest.mark.parametrize("verb, act", [("arrancar broker", "start"), ("reiniciar", "restart")])
+def test_a_slow_start_of_the_broker_is_awaited_and_no_consumer_is_blamed(
+    tmp_path, monkeypatch, verb, act
+):
+    player = StepPlayer(lesson_of(tmp_path, f"[a]\nhaz = {verb} -> email: ack"), 0, with_ready(1))
+    player.handle_trace_entry(with_ready(1, "down"))
+    player.handle_action_button({"do": "broker", "act": act})
+    pressed_at = time.monotonic()
+
+    def panel_after(seconds):
+        monkeypatch.setattr(
+            "tools.lessons.player.time", SimpleNamespace(monotonic=lambda: pressed_at + seconds)
+        )
+        status = player.status()
+        return status["under_way"], status["detour"]
+
+    assert panel_after(25) == (True, "") and "arranque… 25 s" in player.status()["awaited"]
+    assert panel_after(95)[1].endswith(waiting.NO_BROKER_HINT)
+    player.handle_trace_entry(with_ready(1))
+    assert panel_after(100) == (True, "")  # The consumer is connecting again.
+    assert "arranca su consumidor" in panel_after(120)[1]
+
+
+def test_progress_knows_the_lesson_that_was_played_last(tmp_path):
+    first, second = map(parser.read, parser.files()[:2])
+    assert Progress(tmp_path).latest_lesson == ""
+    for lesson in first, second, first:
+        Progress(tmp_path).mark_reached(lesson, 1)
+        assert Progress(tmp_path).latest_lesson == lesson.name

@@ -1,6 +1,7 @@
 """The lessons as a class meets them, in Chromium: rehearsed, reloaded, and on a school's broker."""
 
 import json
+import re
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -8,11 +9,12 @@ from typing import Any
 import pytest
 
 from common.exchange import EXCHANGE
+from ecomarket.events import decode
 from terminal.urls import BrokerUrl
 from tests.support.board_process import Board
 from tests.support.browser import PROJECTOR, SCREENS, check_layout, expect, on_board
 from tests.support.kit import Kit
-from tests.support.lesson_reader import LESSONS, Reader
+from tests.support.lesson_reader import LESSONS, WAIT_S, Reader
 from tests.support.waiting import wait_until
 
 CLASS = LESSONS["00-clase.ini"]
@@ -25,6 +27,15 @@ haz =
     arrancar broker -> bandeja 0, email listos 1
     publicar
 """
+# The board's «Arrancar el broker» begins only once this file exists.
+SLOW_START = (
+    "from tools.brokers.kinds.local import LocalBroker; from tools.system.wait import wait_until;"
+    " start = LocalBroker.start; may_start = Path({!r}).exists;"
+    " LocalBroker.start = lambda self: (wait_until(may_start, 120), start(self))"
+)
+NOTE_HINTS = """window.hints = new Set();
+new MutationObserver(() => hints.add(document.getElementById("lesson-detour")?.textContent ?? ""))
+    .observe(document, {childList: true, subtree: true, characterData: true})"""
 INVENTED_USERS = "colas que no son del kit, porque están enlazadas con user_events: "
 
 
@@ -204,3 +215,131 @@ def test_the_way_to_the_next_step_stays_in_view_below_a_text_of_any_length(
         page.set_viewport_size(screen)
         expect(page.locator("#next")).to_be_in_viewport(ratio=1)
     reader.press("Ver la respuesta")
+
+
+def hints_so_far(page: Any) -> list[str]:
+    """Return every red sentence that the panel has had since NOTE_HINTS, however briefly."""
+    return list(page.evaluate("[...hints].filter(Boolean)"))
+
+
+@pytest.mark.also_on_rabbitmq("3.10", reason="its quorum queues lose unconfirmed events")
+@pytest.mark.heavy(reason="it waits until a task is overdue, and restarts the broker")
+def test_when_the_broker_keeps_eight_of_ten_events_lesson_3_offers_to_publish_again(
+    own_kit: Kit, page: Any
+) -> None:
+    reader = Reader(page, own_kit, Board(own_kit))
+    api, path = own_kit.node.management, f"policies/{own_kit.vhost}/eight"
+    reader.open("03-reinicio.ini", 1)
+    definition = {"max-length": 8, "overflow": "drop-head"}
+    api.request("PUT", path, {"pattern": "^email_queue$", "definition": definition})
+    reader.do_task()
+    press_blue_button(reader, "Publicar 5 eventos")
+    assert "Publicar 5 eventos" in reader.panel()["button"]
+    expect(page.locator("#lesson-detour")).to_contain_text("sean 10 o más (ahora hay 8)")
+    assert own_kit.depth("email_queue") == 8
+    api.request("PUT", path, {"pattern": "^email_queue$", "definition": {"max-length": 100}})
+    reader.do_task()
+    reader.do_task()
+    assert reader.panel()["done"] and own_kit.depth("email_queue") == 13
+
+
+@pytest.mark.any_broker
+@pytest.mark.heavy(reason="it plays a lesson in a browser")
+def test_a_count_that_lasts_less_than_a_second_completes_its_task(
+    kit: Kit, page: Any, tmp_path: Path
+) -> None:
+    lesson = "[a]\nhaz = ritmo 2 -> email listos 3\n  ritmo 2 -> email listos 6\n  ritmo 0\n"
+    reader = at_school(page, kit, write_lesson(tmp_path, lesson))
+    reader.open("mía.ini")
+    press_blue_button(reader, "Publicar 2 por segundo")
+    expect(page.locator("#go")).to_contain_text("Dejar de publicar")
+    assert kit.depth("email_queue") >= 6
+
+
+@pytest.mark.also_on_rabbitmq("3.10", reason="it kills the broker")
+@pytest.mark.heavy(reason="it kills the broker in a lesson, and waits for its start")
+def test_an_event_in_the_outbox_completes_the_task_that_follows_the_kill_of_the_broker(
+    own_kit: Kit, page: Any, tmp_path: Path
+) -> None:
+    lesson = """[a]
+haz =
+    matar broker -> broker parado
+    registrar nombre=Luis -> bandeja 1
+    arrancar broker -> bandeja 0, email listos 1
+"""
+    page.add_init_script(NOTE_HINTS)
+    reader = Reader(page, own_kit, Board(own_kit, more=write_lesson(tmp_path, lesson)))
+    reader.open("mía.ini")
+    reader.do_task()
+    press_blue_button(reader, "Registrar a Luis")
+    assert "Arrancar el broker" in reader.panel()["button"] and not own_kit.node.running
+    expect(page.locator("#outbox")).to_contain_text("Luis")
+    reader.do_task()
+    assert reader.panel()["done"] and hints_so_far(page) == []
+    assert [decode(body).nombre for _, body in own_kit.messages("email_queue")] == ["Luis"]
+
+
+@pytest.mark.also_on_rabbitmq("3.10", reason="it kills the broker")
+@pytest.mark.heavy(reason="its broker takes over 20 s to start")
+def test_lesson_15_waits_for_a_broker_that_starts_slowly(
+    own_kit: Kit, page: Any, tmp_path: Path
+) -> None:
+    may_start = tmp_path / "may start"
+    page.add_init_script(NOTE_HINTS)
+    reader = Reader(page, own_kit, Board(own_kit, more=SLOW_START.format(str(may_start))))
+    reader.open("15-bandeja.ini", 1)
+    reader.do_task()
+    reader.do_task()
+    page.locator("#go").click()
+    expect(page.locator("#go")).to_contain_text(
+        re.compile(r"broker arranque… (2[2-9]|[3-8]\d) s"), timeout=WAIT_S * 1000 / 2
+    )
+    assert not own_kit.node.running
+    may_start.touch()
+    assert reader.panel()["done"] and hints_so_far(page) == []
+    own_kit.wait_for_depth("loyalty_queue", 1)
+
+
+@pytest.mark.also_on_rabbitmq("3.10", reason="the page follows a dead letter")
+@pytest.mark.heavy("3.10", reason="CI runs it on 4.3")
+def test_a_reloaded_panel_offers_the_replay_once_the_page_has_read_the_log(
+    kit: Kit, page: Any
+) -> None:
+    reader = at_school(page, kit)
+    reader.open("08-reenviar.ini", 1)
+    reader.do_task()
+    streams: list[Any] = []  # Holding it back is as good as the long log of an earlier lesson.
+    page.route("**/log?*", lambda route: streams.append(route))
+    page.add_init_script(NOTE_HINTS)
+    page.reload()
+    expect(page.locator("#lesson-name")).to_contain_text("8.")
+    assert "de nuevo" not in page.inner_text("#go") and kit.depth("dead_letter_queue") == 1
+    wait_until(lambda: page.title() and streams, "the page to ask for the log")
+    streams[0].continue_()
+    assert "Reenviar los mensajes fallidos" in reader.panel()["button"]
+    assert hints_so_far(page) == []
+    kit.run_ok("dead_letter_consumer.py", "--discard", "--yes")
+    expect(page.locator("#lesson-detour")).to_have_text("No hay mensajes fallidos.")
+    assert "Empezar el paso de nuevo" in reader.panel()["button"]
+
+
+@pytest.mark.any_broker
+@pytest.mark.heavy(reason="it starts two boards")
+def test_a_board_that_was_closed_in_lesson_13_names_it_and_goes_on_there(
+    kit: Kit, page: Any
+) -> None:
+    store_rehearsal(kit)
+    lesson = LESSONS["13-nuevo-suscriptor.ini"]
+    reader = at_school(page, kit)
+    reader.open(lesson.name, 1)
+    before = reader.panel()
+    page.goto("about:blank")
+    assert reader.board.process.interrupt() == 0
+    reader = at_school(page, kit)
+    label = f"Seguir en el paso 2 de «{lesson.title}»"
+    expect(page.locator("#begin")).to_have_text(label)
+    for screen in reversed(SCREENS):
+        check_layout(page, "interrupted", screen)
+    reader.press(label)
+    reader.is_at(1)
+    assert reader.panel() == before and kit.consumers("email_queue") == 1
