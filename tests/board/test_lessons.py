@@ -608,7 +608,7 @@ def test_an_overdue_task_says_what_it_waits_for_and_what_is_in_its_way(
 ):
     lesson = lesson_of(tmp_path, f"[a]\nhaz = $ python mio.py -> {conditions}")
     before = Snapshot(0, 0, "up", "", (Queue("pedidos_queue"),), (replace(program, id="earlier"),))
-    player = StepPlayer(lesson, 0, before, broker_counts={"pedidos_queue": 0})
+    player = StepPlayer(lesson, 0, before)
     with monkeypatch.context() as patch:
         patch.setattr("tools.lessons.player.TASK_TIMEOUT_S", 0)
         assert not player.status()["detour"]  # the user has done nothing yet

@@ -111,7 +111,7 @@ class LessonController:
         self._progress = Progress(settings.state_dir)
         self._configured_queue_type = settings.queue_type
         self._player: StepPlayer | None = None
-        self._broker_counts: dict[str, int] | None = None  # the latest since the broker started
+        self._broker_counts: dict[str, int] = {}  # the latest since the broker started
         self._has_chosen = False
         self._has_lost_broker = False  # see _is_publisher_waiting()
         self._preparing = ""
@@ -124,7 +124,7 @@ class LessonController:
         self.inventory.handle_trace_entry(entry)
         with self._player_lock:
             if isinstance(entry, Snapshot) and entry.broker == "down":
-                self._broker_counts = None
+                self._broker_counts = {}
             if self._player:
                 self._player.handle_trace_entry(entry)
                 if isinstance(entry, Step) and _is_from_example_program(entry, self._player.step):

@@ -185,10 +185,10 @@ class ConditionChecker:
 
     A snapshot counts a message as soon as the wire shows it, although the broker may never keep it.
     So a number of ready messages must also hold in `broker_counts`, the broker's latest own count
-    of each queue. That is None if the broker has not counted since it started."""
+    of each queue. It lacks a queue that has not answered, or not since the broker started."""
 
     def __init__(self, snapshot: Snapshot, broker_counts: dict[str, int] | None = None) -> None:
-        self.broker_counts = broker_counts
+        self.broker_counts = broker_counts or {}
         # Message id -> queue alias -> keywords. The newest message is the last.
         self._paths: dict[str, dict[str, list[str]]] = {}
         self._copies: dict[str, tuple[str, str]] = {}  # copy id -> queue alias and last state
@@ -293,7 +293,7 @@ class ConditionChecker:
         self._counts[OUTBOX] = self._outbox
         if snapshot.broker == "down":
             self.was_down = True
-            self.broker_counts = None
+            self.broker_counts = {}
         for name, count in self._counts.items():
             minimum, maximum = self._ranges.get(name, (count, count))
             self._ranges[name] = min(minimum, count), max(maximum, count)
@@ -330,10 +330,11 @@ class ConditionChecker:
         alias, _, kind = name.rpartition(" ")
         if kind != "listos" or self.snapshot.broker == "down":
             return True
-        if self.broker_counts is None:
+        existing = (queue.name for queue in self.snapshot.queues if not queue.missing)
+        queues = {queue for queue in existing if queue_alias(queue) == alias}
+        if not queues <= self.broker_counts.keys():
             return False
-        queues = [queue.name for queue in self.snapshot.queues if queue_alias(queue.name) == alias]
-        count = sum(self.broker_counts.get(queue, 0) for queue in queues)
+        count = sum(self.broker_counts[queue] for queue in queues)
         return self._is_count_as_expected(name, expected, count)
 
     def _is_count_as_expected(self, name: str, expected: str, count: int) -> bool:
