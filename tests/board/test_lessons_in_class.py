@@ -312,10 +312,15 @@ def test_a_reloaded_panel_offers_the_replay_once_the_page_has_read_the_log(
     page.route("**/log?*", lambda route: streams.append(route))
     page.add_init_script(NOTE_HINTS)
     page.reload()
-    expect(page.locator("#lesson-name")).to_contain_text("8.")
-    assert "de nuevo" not in page.inner_text("#go") and kit.depth("dead_letter_queue") == 1
     wait_until(lambda: page.title() and streams, "the page to ask for the log")
-    streams[0].continue_()
+    beginning = json.dumps([{"scene": reader.board.scene(lambda _: True)}])
+    streams[0].fulfill(content_type="text/event-stream", body=f"retry: 50\ndata: {beginning}\n\n")
+    expect(page.locator("#dead-acts button").first).to_have_attribute("aria-disabled", "true")
+    for _ in range(2):  # The panel has shown one answer by the time that it gets the next.
+        page.wait_for_event("response", lambda response: response.url.endswith("/lesson"))
+    assert "de nuevo" not in page.inner_text("#go") and kit.depth("dead_letter_queue") == 1
+    wait_until(lambda: page.title() and streams[1:], "the page to ask for the rest")
+    streams[1].continue_()
     assert "Reenviar los mensajes fallidos" in reader.panel()["button"]
     assert hints_so_far(page) == []
     kit.run_ok("dead_letter_consumer.py", "--discard", "--yes")
