@@ -173,6 +173,22 @@ def test_a_saved_page_has_the_live_pages_boxes_after_the_names_were_freed(studen
     expect(box(page, "dead_letter_queue")).to_contain_text("9 mensajes fallidos")
     expect(page.locator(".dot:not(.dead)")).to_have_count(0)
 
+    saved = check_saved_boxes(page, tmp_path)
+    expect(box(saved, "dead_letter_queue")).to_contain_text("9 mensajes fallidos")
+
+
+def test_a_saved_page_has_no_box_of_the_kit_beside_a_program_with_its_own_names(student, tmp_path):
+    student.board.page.agree(do="free")
+    with student.connect("tienda") as connection:
+        channel = connection.channel()
+        channel.queue_declare("pedidos", durable=True)
+        channel.basic_publish("", "pedidos", "Marta")
+        expect(dot(student.page, "Marta.*listo")).to_be_visible()
+        expect(box(check_saved_boxes(student.page, tmp_path), "pedidos")).to_contain_text("1 listo")
+
+
+def check_saved_boxes(page, tmp_path):
+    """Return the saved page, once its boxes are those of the live one."""
     saved = page.context.new_page()
 
     def is_saved_as_shown():
@@ -180,7 +196,7 @@ def test_a_saved_page_has_the_live_pages_boxes_after_the_names_were_freed(studen
             page.get_by_role("link", name="Guardar").click()
         download.value.save_as(tmp_path / "tablero.html")
         saved.goto((tmp_path / "tablero.html").as_uri())
-        expect(box(saved, "dead_letter_queue")).to_contain_text("9 mensajes fallidos")
+        expect(saved.locator("#diagram .queue").filter(visible=True).first).to_be_visible()
         return saved.evaluate(BOXES) == page.evaluate(BOXES)
 
     wait_until(
@@ -188,3 +204,4 @@ def test_a_saved_page_has_the_live_pages_boxes_after_the_names_were_freed(studen
         "the same boxes",
         lambda: f"{saved.evaluate(BOXES)}\n{page.evaluate(BOXES)}",
     )
+    return saved

@@ -53,6 +53,7 @@ def render_standalone_page(
         {
             "title": title,
             "message": message,
+            "offers_example": bool(status),  # The live page does, and the judge's does not.
             "since": status.get("since", 0),
             # The lines that the consumers have printed hold addresses, and the file is passed on.
             "printed": {**status.get("work", {}), "lines": {}},

@@ -42,7 +42,7 @@ if (saved) {
   document.body.classList.add("saved");
   document.querySelectorAll(".acts").forEach((element) => element.remove());
 }
-export const log = new Log(!saved);
+export const log = new Log(!saved || saved.offers_example);
 const places = new Places(byId("diagram"));
 const work = new Work(log);
 const diagram = new Diagram(byId("diagram"), places, work, () => dots.placesMoved());
