@@ -12,8 +12,9 @@ export class Picture {
 
   take({step, scene}) {
     if (scene) {
+      const isFirst = this.scene === EMPTY_SCENE;
       this.scene = scene;
-      this._compareCounts();
+      this._compareCounts(isFirst);
       return;
     }
     this.copies.delete(step.copy); // so that the copies stand in the order of their last steps
@@ -23,7 +24,7 @@ export class Picture {
   }
 
   // The broker counts more messages than there are dots, if there are too many to follow each.
-  _compareCounts() {
+  _compareCounts(isFirst) {
     const dots = new Map();
     for (const {place} of this.copies.values()) {
       const counted = this._countedWith(place);
@@ -33,7 +34,7 @@ export class Picture {
     for (const [place, count] of countsOf(this.scene)) {
       more.set(place, Math.max(0, count - (dots.get(place) ?? 0)));
       // Only what two scenes agree on: a message may have moved since the broker counted.
-      const before = this.scene.busy ? Infinity : this._before.get(place) ?? Infinity;
+      const before = this.scene.busy || isFirst ? Infinity : this._before.get(place) ?? 0;
       this._uncounted.set(place, Math.min(more.get(place), before));
     }
     this._before = more;
