@@ -32,6 +32,7 @@ from typing import Any
 from terminal import cli, console
 from benchmarks import race, report
 from benchmarks.backlog import backlog
+from benchmarks.checklist import checklist
 from benchmarks.letters import SCRIPT as DEAD
 from benchmarks.letters import letters
 from benchmarks.narrow import narrow
@@ -282,6 +283,7 @@ PARTS = {
         ledger,
         retries,
         start_up,
+        checklist,
     )
 }
 

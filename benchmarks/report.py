@@ -398,6 +398,9 @@ SUMMARIES: dict[str, Callable[[dict], str]] = {
     "narrow": (
         "{events} events take {consumer_s} s. The transfer of their bodies needs {transfer_s} s."
     ).format_map,
+    "checklist": (
+        "A class of {students} takes {class_s} s, and one project alone {one_project_s} s."
+    ).format_map,
     "memory": (
         "With {events} events, the publisher uses {publisher_mb} MB and the consumer"
         " {consumer_mb} MB."

@@ -247,6 +247,13 @@ def test_what_the_board_costs_is_measured(mortal_node, tmp_path):
     assert found["kept with it, median"] > 0
 
 
+@pytest.mark.heavy(reason="it runs a part of the benchmark")
+def test_a_class_is_graded_from_its_download_and_timed(measured):
+    if not (found := bench.checklist(measured)):
+        pytest.skip("this kit has no solutions")
+    assert found["students"] == 2 and found["class_s"] > 0
+
+
 def test_no_retry_arrives_before_its_delay_is_over(measured):
     measured.settings = replace(measured.settings, retry_delays=(0.3, 0.6))
     measured.environment["RETRY_DELAYS"] = "0.3,0.6"
