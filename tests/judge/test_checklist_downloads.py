@@ -239,6 +239,11 @@ def test_the_solution_in_a_copy_of_the_kit_never_runs_and_is_named_if_it_differs
     assert row.authors == {"kit"} and f"no se ejecutó: {changed}" in row.remarks
 
 
+def test_the_solution_runs_if_its_own_folder_is_named():
+    with download.open_download(SOLUTION) as top:
+        assert [len(project.scripts) for project in find_projects(top, "proyecto")] == [7]
+
+
 def test_who_has_no_script_in_a_group_with_one_project_is_named(rows_of):
     rows = rows_of(scripts("A/ana/") | scripts("B/mañana/sol/") | {"B/mañana/luz/a.pdf": ""})
     assert "sin scripts: mañana/luz" in rows["B"].remarks and "sin scripts" not in rows["A"].text

@@ -410,6 +410,11 @@ def test_of_the_solutions_folder_only_what_the_kit_puts_there_is_left_out(tmp_pa
     assert [*found(tmp_path, {})] == [f"ana/{own}", f"leo/{of_the_kit}", f"leo/{own}"]
 
 
+def test_the_solution_is_graded_if_its_own_folder_is_named():
+    files = {job.file.name for job in jobs.find_jobs(ROOT / jobs.SOLVED_PROJECT, None)}
+    assert "email_consumer_simple.py" in files
+
+
 def test_the_judge_knows_each_file_that_the_kit_has_among_its_solutions():
     files = (file for file in (ROOT / "soluciones").rglob("*") if file.suffix in (".py", ".md"))
     assert {file.relative_to(ROOT).as_posix() for file in files} <= jobs.SOLUTION_FILES

@@ -135,7 +135,7 @@ def _script_of(file: Entry) -> str:
     """Return which of the seven scripts the file is, or ""."""
     name = file.name.name.lower()
     is_script = name in SCRIPTS and not (file.is_folder or file.problem)
-    return name if is_script and not jobs.is_kits_solution(file.path) else ""
+    return name if is_script and not jobs.is_kits_solution(file.path, file.base) else ""
 
 
 def _is_own_script(file: Entry) -> bool:
@@ -146,7 +146,7 @@ def _may_be_a_script(file: Entry) -> bool:
     """Return whether it has a script's stem in its name, and is not as the kit brings it."""
     if file.is_folder or not list_resembled_scripts(file.name):
         return False
-    return not is_copy(file.path, SOLUTION if jobs.is_kits_solution(file.path) else ROOT)
+    return not is_copy(file.path, SOLUTION if jobs.is_kits_solution(file.path, file.base) else ROOT)
 
 
 def _list_scripts(entry: Entry) -> set[str]:

@@ -286,14 +286,17 @@ def is_kit_code(folder: Path) -> bool:
     return folder.name in KIT_CODE and launches.has_kit(folder.parent)
 
 
-def is_kits_solution(file: Path) -> bool:
-    folders = (each for each in file.parents if file.relative_to(each).as_posix() in SOLUTION_FILES)
-    return any(map(launches.has_kit, folders))
+def is_kits_solution(file: Path, top: Path) -> bool:
+    """The kit has to be in `top`, so whoever names the solution's own folder gets it graded."""
+    return any(
+        file.relative_to(folder).as_posix() in SOLUTION_FILES and launches.has_kit(folder)
+        for folder in launches.list_folders(file, top)
+    )
 
 
 def _is_kits_own(file: Path, top: Path) -> bool:
     """Return whether the file came with a copy of the kit. A challenge is always the student's."""
-    if is_kits_solution(file):
+    if is_kits_solution(file, top):
         return True
     for folder in launches.list_folders(file, top):
         relative = file.relative_to(folder)
