@@ -46,7 +46,7 @@ def start(kit, page, tmp_path):
 def resume(reader, label, step):
     reader.page.get_by_role("button", name="Lecciones").click()
     expect(reader.page.locator("#lessons strong")).to_have_text(label)
-    reader.press("Mía")
+    reader.press(re.compile("^Mía"))
     reader.is_at(step)
 
 
