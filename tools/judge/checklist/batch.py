@@ -37,7 +37,8 @@ def check_class(
             for row in [row for row in running if row.done()]:
                 running.remove(row)
                 if projects[rows.index(row)].scripts:
-                    on_progress(done := done + 1)
+                    done += 1
+                    on_progress(done)
             while reported < len(rows) and rows[reported] not in running:
                 reported += 1
                 on_row(rows[reported - 1].result())
