@@ -275,6 +275,11 @@ def test_a_download_that_cannot_be_read_is_refused_with_its_cause(
     assert words in capsys.readouterr().err
 
 
+def test_a_mistyped_download_is_said_to_be_missing(checklist, capsys):
+    assert checklist(download="entegas.zip") == 2
+    assert "no se encuentra" in capsys.readouterr().err
+
+
 def test_a_table_with_a_teachers_mark_stays_also_after_a_move(checklist, tmp_path):
     assert checklist() == checklist() == 0
     shutil.copy(tmp_path / "notas.csv", tmp_path / "movida.csv")

@@ -34,8 +34,10 @@ def run(arguments: Namespace, state: Path) -> int:
     """`state` is the folder in which the kit records the tables that it has written."""
     if arguments.program or arguments.challenge or arguments.course is not None:
         wrong_usage("--checklist no va con --command, --challenge, --course ni --no-course")
-    if not (arguments.file and arguments.file.exists()):
+    if not arguments.file:
         wrong_usage("--checklist va con una carpeta o un ZIP: un proyecto, o toda la clase")
+    if not arguments.file.exists():
+        wrong_usage(f"no se encuentra {arguments.file}: revisa el nombre de la carpeta o del ZIP")
     guard.list_teachers_urls()  # A wrong setting ends the command here, and not in each row.
     discovery.stop_it_on_signals()  # The unpacked files are then deleted too.
     path = Path(os.path.abspath(arguments.file))
