@@ -210,6 +210,7 @@ def test_a_class_is_reopened_without_a_question_but_a_new_student_needs_a_yes(cr
     assert state() == before
 
 
+@pytest.mark.heavy(reason="it takes many seconds")
 @pytest.mark.not_on_windows("it has no pseudo-terminals")
 @pytest.mark.parametrize("arrives", ["an event", "a student"])
 def test_a_yes_to_deleting_the_class_does_not_cover_what_arrives_after_the_question(

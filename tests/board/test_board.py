@@ -208,6 +208,7 @@ def test_a_cut_hits_no_program_of_another_student_with_the_same_pid():
     assert connections.get("p1").connections == {1}
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the board")
 def test_dead_letters_are_replayed_and_discarded(desk, kit):
     assert desk.do({"do": "replay"}) == "No hay mensajes fallidos."
     desk.do({"do": "start", "consumer": "email"})
@@ -281,6 +282,7 @@ def up(module_node, tmp_path):
     own.close()
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the board")
 def test_what_terminals_and_buttons_start_is_on_the_page(up):
     board = Board(up)
     up.start_consumer("email")
@@ -301,6 +303,7 @@ def test_what_terminals_and_buttons_start_is_on_the_page(up):
         )
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the board")
 def test_a_consumer_that_cannot_reach_the_broker_is_started_with_its_warning(up):
     board = Board(up)
     assert board.page.do(do="start", consumer="email") == (200, "email está en marcha.")
@@ -310,6 +313,7 @@ def test_a_consumer_that_cannot_reach_the_broker_is_started_with_its_warning(up)
     assert re.fullmatch(r"loyalty está en marcha\. .*broker.*", line)
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the board")
 def test_ctrl_c_ends_what_the_board_started_and_lets_the_others_go_on(up):
     board = Board(up)
     email = up.start_consumer("email")

@@ -72,6 +72,7 @@ def stream(page):
     board.shutdown()
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the board")
 @pytest.mark.parametrize("cause", ["held up", "hidden", "paused"])
 def test_a_page_that_is_behind_draws_once_and_reads_only_what_is_new(page, stream, cause):
     if cause == "paused":
@@ -89,6 +90,7 @@ def test_a_page_that_is_behind_draws_once_and_reads_only_what_is_new(page, strea
     assert page.evaluate("counted.entries") <= new + 1
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the board")
 def test_a_step_forward_reads_only_the_entries_of_that_step(page, stream):
     """A saved page plays its log in the same way."""
     for _ in range(3):
@@ -98,6 +100,7 @@ def test_a_step_forward_reads_only_the_entries_of_that_step(page, stream):
     assert 0 < page.evaluate("counted.entries") < 10
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the board")
 @pytest.mark.parametrize("seed", range(3))
 def test_each_ack_is_counted_once_however_the_page_gets_to_it(page, stream, seed):
     choose = random.Random(seed).choice

@@ -154,6 +154,7 @@ def test_a_message_that_fails_waits_dies_and_is_replayed(wall, screenshot):
     was_shown(wall, "sin ack en email, reenviado", "lo reenvía a email_queue")
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the board")
 def test_names_stay_text(wall):
     for name in HOSTILE:
         wall.get_by_label("Nombre").fill(name)

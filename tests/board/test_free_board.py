@@ -50,6 +50,7 @@ def listen(connection, queue):
     channel.basic_consume(queue, lambda *_: None)
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the board")
 @pytest.mark.parametrize("name", ["", "cupones"])
 def test_what_a_consumer_holds_of_its_exclusive_queue_is_lost_with_its_connection(student, name):
     page = student.page
@@ -72,6 +73,7 @@ def test_what_a_consumer_holds_of_its_exclusive_queue_is_lost_with_its_connectio
     assert queue not in [each["name"] for each in listed]
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the board")
 def test_the_points_include_those_of_a_loyalty_in_a_terminal(student):
     page, kit = student.page, student.kit
     start(student, "loyalty")
@@ -86,6 +88,7 @@ def test_the_points_include_those_of_a_loyalty_in_a_terminal(student):
     expect(box(page, LOYALTY).get_by_text("2300 puntos")).to_be_visible()
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the board")
 def test_two_consumers_of_one_queue_show_both_totals_beside_a_students_queues(student):
     page = student.page
     with student.connect("tienda") as connection:
@@ -104,6 +107,7 @@ def test_two_consumers_of_one_queue_show_both_totals_beside_a_students_queues(st
             assert totals.locator("li").first.bounding_box()["x"] >= totals.bounding_box()["x"] - 1
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the board")
 def test_the_backlog_of_a_killed_consumer_stays_in_view_when_a_students_program_starts(student):
     page = student.page
     start(student, "analytics")
@@ -118,6 +122,7 @@ def test_the_backlog_of_a_killed_consumer_stays_in_view_when_a_students_program_
     assert student.kit.depth("analytics_queue") == 5
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the board")
 def test_a_queue_says_that_an_unconfirmed_event_is_missing_and_keeps_the_confirmed_one(student):
     """The broker refuses a false user_id. As in docs/facts.md, broker 25, no queue gets it."""
     page, kit = student.page, student.kit
@@ -177,6 +182,7 @@ def test_a_saved_page_has_the_live_pages_boxes_after_the_names_were_freed(studen
     expect(box(saved, "dead_letter_queue")).to_contain_text("9 mensajes fallidos")
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the board")
 def test_a_saved_page_has_no_box_of_the_kit_beside_a_program_with_its_own_names(student, tmp_path):
     student.board.page.agree(do="free")
     with student.connect("tienda") as connection:

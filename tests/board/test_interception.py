@@ -119,6 +119,7 @@ def test_programs_pass_through_the_board_with_no_setting_changed(kit):
         assert attached.notice == "" and attached.is_managed
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the board")
 def test_who_connected_before_the_board_and_would_lose_something_is_left_alone_and_named(kit):
     kit.declare()
     wanted = pika.URLParameters(kit.url)
@@ -143,6 +144,7 @@ def test_who_connected_before_the_board_and_would_lose_something_is_left_alone_a
         wait_until(lambda: not attached.notice, "no name", lambda: attached.notice)
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the board")
 def test_a_killed_board_takes_nobody_along(kit, local):
     attached = Running(
         [sys.executable, "-c", ATTACH, str(local.folder)],

@@ -50,6 +50,7 @@ def resume(reader, label, step):
     reader.is_at(step)
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the board")
 def test_a_lesson_goes_on_at_the_skipped_step_and_where_it_was_left_the_second_time(start):
     reader = start(QUESTIONS)
     reader.press("Empezar la lección")
@@ -70,6 +71,7 @@ def test_a_lesson_goes_on_at_the_skipped_step_and_where_it_was_left_the_second_t
     reader.is_at(1)
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the board")
 def test_the_blue_button_of_a_new_board_goes_on_at_the_step_that_was_left(start):
     reader = start(QUESTIONS)
     reader.open("mía.ini", 1)
@@ -80,6 +82,7 @@ def test_the_blue_button_of_a_new_board_goes_on_at_the_step_that_was_left(start)
     reader.is_at(1)
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the board")
 def test_on_somebody_elses_broker_the_panel_gives_the_line_that_a_command_needs(start):
     command = "python events_publisher_levels.py --level 3 --nombre Ana --email ana@eco.com"
     reader = start(f"[a]\nhaz = $ {command} -> 1 evento\n")
@@ -94,6 +97,7 @@ def test_on_somebody_elses_broker_the_panel_gives_the_line_that_a_command_needs(
     assert reader.panel()["done"] and reader.kit.depth("email_queue") == 1
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the board")
 def test_on_somebody_elses_broker_the_panel_says_that_it_cannot_restart_it(start):
     reader = start(f"[a]\nhaz = reiniciar -> broker reiniciado\n{QUESTIONS}")
     page = reader.page
@@ -107,6 +111,7 @@ def test_on_somebody_elses_broker_the_panel_says_that_it_cannot_restart_it(start
     reader.is_at(1)
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the board")
 def test_a_misspelt_note_behind_a_space_is_named_and_stays_off_the_wall(start):
     reader = start(
         "[a]\npregunta = ¿Cuántos?\n nota = Son tres.\n"
@@ -121,6 +126,7 @@ def test_a_misspelt_note_behind_a_space_is_named_and_stays_off_the_wall(start):
     assert reader.kit.depth("email_queue") == 1
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the board")
 def test_a_stuck_consumer_whose_connection_was_cut_is_there_at_once_in_the_next_step(start):
     reader = start(
         "[a]\ncon = email atascado\nhaz =\n publicar -> email sin-ack 1\n"
@@ -138,6 +144,7 @@ def test_a_stuck_consumer_whose_connection_was_cut_is_there_at_once_in_the_next_
     reader.kit.wait_for_depth("email_queue", 0)
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the board")
 def test_the_consumers_the_name_and_the_number_of_events_are_those_of_the_file(start):
     reader = start("[a]\ncon = email loyalty\nhaz = publicar cuántos=3 nombre=Juan -> 3 eventos\n")
     page = reader.page
@@ -153,6 +160,7 @@ def test_the_consumers_the_name_and_the_number_of_events_are_those_of_the_file(s
     reader.kit.wait_for_depth("analytics_queue", 3)
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the board")
 def test_a_consumer_in_a_terminal_stands_for_only_one_of_those_that_a_step_lists(start):
     reader = start("[a]\ncon = email, email\nhaz = publicar -> email: ack\n")
     notice = reader.board.scene(lambda scene: "RABBITMQ_URL=" in scene["notice"])["notice"]
@@ -162,6 +170,7 @@ def test_a_consumer_in_a_terminal_stands_for_only_one_of_those_that_a_step_lists
     wait_until(lambda: on_board(reader.page, CONSUMERS) == ["email_queue"] * 2, "two consumers")
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the board")
 def test_a_prediction_stands_once_the_step_has_begun_and_a_late_one_is_not_praised(start):
     reader = start(PREDICTION)
     right = reader.page.get_by_role("button", name="Los dos")
@@ -182,6 +191,7 @@ def test_a_prediction_stands_once_the_step_has_begun_and_a_late_one_is_not_prais
     assert reader.panel()["verdict"] == "Dijiste «Los dos». La respuesta es «Los dos»."
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the board")
 @pytest.mark.parametrize("how", ["1", "Enter", "click"])
 def test_a_doubled_press_of_continue_keeps_the_next_answer_hidden(start, how):
     reader = start(QUESTIONS)

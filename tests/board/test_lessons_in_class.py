@@ -59,6 +59,7 @@ def store_rehearsal(kit: Kit) -> None:
     (kit.state / "lecciones.json").write_text(json.dumps(done | {"positions": {CLASS.name: None}}))
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the board")
 @pytest.mark.any_broker
 def test_a_class_that_is_prepared_after_a_rehearsal_starts_at_step_one(kit: Kit, page: Any) -> None:
     store_rehearsal(kit)
@@ -107,6 +108,7 @@ def test_wherever_a_lesson_offers_to_go_on_it_can_also_begin_again(kit: Kit, pag
     begins(page.locator("#lessons li", has_text=title).get_by_role("button", name=AGAIN), title)
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the board")
 @pytest.mark.any_broker
 def test_a_reload_in_the_middle_of_a_step_shows_the_same_panel(kit: Kit, page: Any) -> None:
     reader = at_school(page, kit)
@@ -171,6 +173,7 @@ def test_a_subscriber_that_ended_with_the_broker_is_no_stranger_until_one_takes_
     assert own_kit.depth("cupones_queue") == 0
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the board")
 @pytest.mark.any_broker
 def test_while_the_broker_is_down_the_question_names_the_strangers_queues_and_no_other(
     start_outage: Callable[[], Reader], own_kit: Kit
@@ -204,6 +207,7 @@ def test_on_a_schools_broker_lesson_10_fits_and_its_copied_line_leads_through_th
     expect(page.locator("#lesson-relay")).to_be_hidden()
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the board")
 @pytest.mark.any_broker
 def test_the_way_to_the_next_step_stays_in_view_below_a_text_of_any_length(
     kit: Kit, page: Any, tmp_path: Path
@@ -300,8 +304,8 @@ def test_lesson_15_waits_for_a_broker_that_starts_slowly(
     own_kit.wait_for_depth("loyalty_queue", 1)
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the board")
 @pytest.mark.also_on_rabbitmq("3.10", reason="the page follows a dead letter")
-@pytest.mark.heavy("3.10", reason="CI runs it on 4.3")
 def test_a_reloaded_panel_offers_the_replay_once_the_page_has_read_the_log(
     kit: Kit, page: Any
 ) -> None:

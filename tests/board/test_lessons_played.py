@@ -24,7 +24,7 @@ from tools.brokers.private.node import new_node
 
 # The class, and the experiments that show what a version of RabbitMQ may change
 ON_EVERY_VERSION = ("00", "02", "03", "04", "10")
-IN_CI = "00", "01", "03", "08"
+IN_CI = "02", "03", "07", "13"
 # The binding keys that must be highlighted at the end of a step, from top to bottom
 MATCHED_KEYS = {
     "14-00": ["pago.hecho"],
@@ -227,6 +227,7 @@ def test_the_words_wait_for_the_picture_and_a_guess_outlives_a_reload(reader):
     assert reader.kit.depth("dead_letter_queue") == 0
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the board")
 @pytest.mark.any_broker
 def test_a_command_is_copied_and_a_key_reaches_a_button_that_is_put_away(reader):
     page = reader.page
@@ -255,6 +256,7 @@ def test_after_the_broker_is_killed_the_next_button_starts_it(reader):
     expect(reader.page.locator("#lesson-detour")).to_be_empty()
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the board")
 @pytest.mark.any_broker
 def test_preparing_the_class_says_what_it_deletes_and_does_nothing_without_a_yes(reader):
     kit, page = reader.kit, reader.page
@@ -304,6 +306,7 @@ def test_who_leaves_among_classic_queues_gets_the_usual_ones_back(reader):
     reader.kit.wait_for_depth("loyalty_queue", 0)
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the board")
 @pytest.mark.any_broker
 @pytest.mark.parametrize("waiting", [0, 1])
 def test_a_board_that_ends_among_classic_queues_replaces_them_only_if_they_are_empty(kit, waiting):

@@ -32,6 +32,7 @@ def test_a_board_that_only_looks_declares_nothing(kit):
     assert queues_of(kit) == set()
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the board")
 @pytest.mark.any_broker
 @pytest.mark.parametrize(
     "request_, has_worked",
@@ -60,6 +61,7 @@ def test_the_other_buttons_answer_on_an_empty_broker_and_take_no_name(kit):
 # ---------------------------------------------------------------- «Liberar los nombres»
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the board")
 def test_one_button_frees_the_names_after_a_lesson_and_closing_does_not_take_them_again(kit):
     board = board_of(kit)
     board.page.reply(do="lesson", lesson="03-reinicio.ini")  # it has classic queues
@@ -73,6 +75,7 @@ def test_one_button_frees_the_names_after_a_lesson_and_closing_does_not_take_the
     assert queues_of(kit) == NAMES and "--reset" not in board.process.text()
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the board")
 @pytest.mark.any_broker
 def test_names_that_were_freed_in_a_terminal_stay_free_when_the_board_closes(kit):
     board = board_of(kit)
@@ -82,6 +85,7 @@ def test_names_that_were_freed_in_a_terminal_stay_free_when_the_board_closes(kit
     assert queues_of(kit) <= {DEAD_LETTER_QUEUE}  # a classic one is no different from a student's
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the board")
 @pytest.mark.any_broker
 def test_freeing_waits_for_a_consumer_in_a_terminal_and_asks_about_messages_of_others(kit):
     with kit.channel() as channel:
@@ -102,6 +106,7 @@ def test_freeing_waits_for_a_consumer_in_a_terminal_and_asks_about_messages_of_o
 # ---------------------------------------------------------------- the student came first
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the board")
 def test_a_students_queue_with_a_name_of_the_kit_gets_nothing_unasked_and_is_not_replaced(kit):
     students = {"email_queue", DEAD_LETTER_QUEUE}
     declare_as_a_student(kit, *students)

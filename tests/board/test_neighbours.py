@@ -36,6 +36,7 @@ def shared(kit):
     return kit.using(management=kit.node.management_url)
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the board")
 def test_lessons_leave_a_neighbour_bound_and_send_it_nothing_unasked(shared):
     board = board_of(shared)
     board.page.agree(do="prepare")
@@ -54,6 +55,7 @@ def test_lessons_leave_a_neighbour_bound_and_send_it_nothing_unasked(shared):
     shared.wait_for_depth(NEIGHBOUR, 2)
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the board")
 @pytest.mark.any_broker
 def test_the_board_asks_once_for_each_neighbour(shared):
     board = board_of(shared)

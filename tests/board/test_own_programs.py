@@ -108,6 +108,7 @@ def test_in_tutorial_3_each_temporary_queue_gets_a_copy(student, page):
     expect(page.get_by_role("button", name=re.compile("^amq.gen-"))).to_be_visible()
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the board")
 def test_in_tutorial_4_a_key_lights_its_bindings_and_one_without_any_is_counted(student, page):
     student.start("subscribe", "direct_logs", "direct", "error", keys=1)
     student.start("subscribe", "direct_logs", "direct", "error", "info", "warning", keys=4)
@@ -173,6 +174,7 @@ def test_an_event_of_the_courses_project_is_followed_into_the_dead_letters(cours
     check_layout(page, "course", PROJECTOR)
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the board")
 def test_after_the_demo_one_button_lets_the_courses_project_run(kit, page):
     student = Student(kit, page, empty=False)
     student.program = [sys.executable, course_project.__file__]
@@ -248,6 +250,7 @@ def test_six_delays_fit_and_a_missing_dead_letter_exchange_is_a_loss(course, pag
     check_layout(page, "six-delays", PROJECTOR)
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the board")
 def test_three_exchanges_eight_queues_and_eight_programs_fit_on_a_projector(student, page):
     with student.connect("tienda") as shop:
         channel = shop.channel()
@@ -287,6 +290,7 @@ def test_three_exchanges_eight_queues_and_eight_programs_fit_on_a_projector(stud
             program.connection.close()
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the board")
 def test_messages_that_arrive_together_are_each_counted_and_the_last_one_lights(student, page):
     student.start("subscribe", "logs", "direct", "a", "b", keys=2)
     with student.connect() as connection:
@@ -300,6 +304,7 @@ def test_messages_that_arrive_together_are_each_counted_and_the_last_one_lights(
     student.sees_matched("b")
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the board")
 def test_publishing_says_that_a_consumer_listens_to_another_exchange(kit, page):
     student = Student(kit, page, empty=False)
     student.start("subscribe", "registros", "fanout")
@@ -310,6 +315,7 @@ def test_publishing_says_that_a_consumer_listens_to_another_exchange(kit, page):
     )
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the board")
 def test_the_list_of_risks_leads_to_a_lesson_and_is_part_of_the_saved_page(student, page, tmp_path):
     student.run("send", "Hello World!")
     expect(page.locator("#risk-list li")).to_have_count(2)
@@ -332,6 +338,7 @@ def test_the_list_of_risks_leads_to_a_lesson_and_is_part_of_the_saved_page(stude
     expect(dot(page, "Hello World!")).to_be_visible()
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the board")
 def test_in_a_lesson_the_kits_publisher_does_not_count_another_programs_messages(student, page):
     student.run("send", "Hello World!")
     page.get_by_role("button", name="Verlo en el experimento 4").click()

@@ -64,6 +64,7 @@ def test_a_programs_messages_stay_under_it_when_a_restart_takes_its_exchange(stu
     check_layout(page, "exchange-gone", PROJECTOR)
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the board")
 def test_a_loss_is_counted_in_its_queue_and_blamed_on_its_publisher_alone(student, page):
     with student.connect("tienda") as connection:
         channel = connection.channel()
@@ -83,6 +84,7 @@ def test_a_loss_is_counted_in_its_queue_and_blamed_on_its_publisher_alone(studen
     check_layout(page, "transient-loss", PROJECTOR)
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the board")
 def test_losses_include_the_messages_that_the_board_has_not_followed(own_kit, page):
     """One queue has too many, and the other has some that are older than the board."""
     with own_kit.channel() as channel:
@@ -115,6 +117,7 @@ def test_losses_include_the_messages_that_the_board_has_not_followed(own_kit, pa
     check_layout(page, "many-losses", PROJECTOR)
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the board")
 @pytest.mark.also_on_rabbitmq("3.10", reason="its classic queues have another store")
 def test_a_restart_is_told_as_far_as_the_counts_tell_it(own_kit, page):
     """Each queue holds messages from before the board. Its publisher is corrected afterwards."""
@@ -150,6 +153,7 @@ def test_a_restart_is_told_as_far_as_the_counts_tell_it(own_kit, page):
     )
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the board")
 @pytest.mark.also_on_rabbitmq("3.10", reason="its classic queues have another store")
 def test_who_predicts_that_level_1_is_lost_behind_an_older_event_is_right(own_kit, page):
     kit = own_kit.using(queue_type="classic")

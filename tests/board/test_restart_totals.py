@@ -12,6 +12,7 @@ from tools.trace.log.entries import RestartLosses
 EVENTS = 40  # enough to fill a small log
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the board")
 @pytest.mark.parametrize(
     "is_forgotten, since, note",
     [

@@ -57,6 +57,7 @@ def test_the_totals_are_those_of_the_report_after_a_reload_and_in_a_saved_file(k
     has_totals(page.locator("#publishers"), f"{EVENTS} confirmados")
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the board")
 def test_compact_boxes_say_al_menos_of_deliveries_that_were_not_followed(kit, page):
     """The copies that wait for the other two consumers use up the tracker's capacity."""
     board = open_board(kit, page, FEW_COPIES.format("MAX_COPIES"), "loyalty", "loyalty")
@@ -71,6 +72,7 @@ def test_compact_boxes_say_al_menos_of_deliveries_that_were_not_followed(kit, pa
     expect(lists).to_have_text([re.compile(r"^\s*≥\d+$")] * 2)
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the board")
 def test_a_queue_with_more_messages_than_are_followed_says_al_menos(kit, page):
     board = open_board(kit, page, FEW_COPIES.format("MAX_COPIES_PER_QUEUE"))
     publish(kit, board)
@@ -80,6 +82,7 @@ def test_a_queue_with_more_messages_than_are_followed_says_al_menos(kit, page):
     expect(box(page, "email_queue").locator(".note")).to_contain_text("al menos 15 ")
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the board")
 def test_an_exchange_says_al_menos_of_unroutable_messages_that_were_not_followed(kit, page):
     board = open_board(kit, page, FEW_COPIES.format("MAX_COPIES"))
     unroutable = page.locator(".unroutable").filter(has_text="sin cola")
@@ -90,6 +93,7 @@ def test_an_exchange_says_al_menos_of_unroutable_messages_that_were_not_followed
     expect(unroutable).to_have_text("al menos 1 sin cola")
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the board")
 def test_an_unroutable_message_is_still_counted_when_the_log_has_forgotten_it(kit, page):
     board = open_board(kit, page, SMALL_LOG)
     board.page.agree(do="fail", mode="unroutable", count=1)
@@ -142,6 +146,7 @@ def test_a_loss_is_still_shown_when_the_log_has_forgotten_it(page, monkeypatch):
     board.shutdown()
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the board")
 def test_a_paused_page_keeps_the_totals_of_what_its_own_log_forgets(page):
     def with_small_log(route) -> None:
         source = route.fetch().text().replace("30_000", "100").replace("3_000", "50")
@@ -166,8 +171,8 @@ def test_a_paused_page_keeps_the_totals_of_what_its_own_log_forgets(page):
     board.shutdown()
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the board")
 @pytest.mark.also_on_rabbitmq("3.10", reason="the page is compared with the broker")
-@pytest.mark.heavy("3.10", reason="CI runs it on 4.3")
 def test_a_killed_twin_keeps_its_total_and_takes_it_up_when_it_starts_again(kit, page):
     board = open_board(kit, page, "", "loyalty", "loyalty")
     publish(kit, board)
@@ -193,8 +198,8 @@ SLOW_DELETION = (
 )
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the board")
 @pytest.mark.also_on_rabbitmq("3.10", reason="the page is compared with the broker")
-@pytest.mark.heavy("3.10", reason="CI runs it on 4.3")
 def test_the_board_says_that_it_has_deleted_the_messages_of_the_names_that_it_frees(kit, page):
     board = open_board(kit, page, SLOW_DELETION)
     board.page.agree(do="publish", level=3, count=2, nombre="Ana")

@@ -59,6 +59,7 @@ def press_discard(page):
     expect(page.locator("#question h2")).to_have_text("¿Descartar?")
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the board")
 def test_a_dead_letter_has_the_words_of_its_mode_and_a_cancelled_discard_changes_none(student):
     page = student.page
     make_dead_letters(student, 2)
@@ -86,6 +87,7 @@ def test_a_dead_letter_has_the_words_of_its_mode_and_a_cancelled_discard_changes
     student.kit.wait_for_depth(DLQ, 0)
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the board")
 @pytest.mark.parametrize("by_kit", [True, False])
 def test_a_replayed_dead_letter_is_not_said_to_be_deleted(student, by_kit):
     page = student.page
@@ -113,6 +115,7 @@ def test_a_replayed_dead_letter_is_not_said_to_be_deleted(student, by_kit):
     expect(box(page, DLQ)).not_to_contain_text("borrado")
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the board")
 def test_a_failed_message_without_an_id_is_not_counted_as_processed(student):
     student.board.page.agree(do="start", consumer="email")
     with student.connect("registro") as connection:
@@ -133,6 +136,7 @@ def test_a_password_is_neither_on_the_wall_nor_in_the_saved_file(student, tmp_pa
     assert "gato-7" not in save(student, tmp_path).read_text(encoding="utf-8")
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the board")
 def test_stepping_through_a_saved_file_tells_one_publication_once(student, tmp_path):
     page = student.page
     student.board.page.agree(do="publish", level=3, count=1, nombre="Zoe")

@@ -73,6 +73,7 @@ def test_a_private_node_accepts_any_login(server, tmp_path):
         assert accepting(node.url, node.management_url, USER, PASSWORD) == EVERYWHERE
 
 
+@pytest.mark.heavy(reason="it starts a container twice")
 @pytest.mark.docker
 @pytest.mark.parametrize("name", FILES)
 def test_a_container_accepts_any_login_also_after_a_restart(tmp_path, name):

@@ -66,6 +66,7 @@ def test_workers_that_crash_are_replaced(declared_kit):
 # ---------------------------------------------------------------- on a stock node
 
 
+@pytest.mark.heavy(reason="it takes many seconds")
 def test_the_nodes_of_the_tests_start_without_code_of_the_kit(shared_node, own_kit, protected_node):
     def evaluates_code(node) -> bool:
         command = ["ps", "-ww", "-o", "args=", "-p", str(node.pid)]
@@ -111,6 +112,7 @@ def test_a_vhost_whose_policy_is_refused_is_deleted_after_its_retry_queues_were_
     assert api.live_queues(kit.vhost) == []
 
 
+@pytest.mark.heavy(reason="it takes many seconds")
 @pytest.mark.parametrize(
     "command", ["setup_queues.py --reset --yes", "setup_queues.py --free", "kit.py smoke"]
 )
@@ -141,6 +143,7 @@ def test_a_vhost_whose_deletion_fails_keeps_its_queues_without_the_policy(kit, e
     assert_that_a_retry_returns(kit)
 
 
+@pytest.mark.heavy(reason="it takes many seconds")
 def test_a_vhost_that_is_fed_on_a_slow_disk_is_deleted_without_a_crash(server, tmp_path):
     """With a purge alone, the dead-letter worker of RabbitMQ 4.3.6 crashes each time."""
     queue = exchange.retry_queue("work", 0.02)

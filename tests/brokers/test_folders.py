@@ -178,7 +178,7 @@ def test_only_rabbitmq_3_takes_a_path_for_a_pattern(name):
     assert not node_folder.breaks_restart(Path(name), lambda: "4.3.6")
 
 
-@pytest.mark.heavy("3.10", "3.13", reason="it starts a node of each version")
+@pytest.mark.heavy(reason="it takes many seconds")
 @pytest.mark.also_on_rabbitmq("3.10", "3.13", reason="each hands the path to a shell")
 def test_a_node_starts_in_a_folder_with_an_apostrophe(server, tmp_path):
     with new_node(tmp_path / "Sant'Anna" / "node") as node:
@@ -240,6 +240,7 @@ def test_a_node_that_fails_before_it_logs_names_a_file_that_exists(server, tmp_p
         assert Path(str(failure.value).rpartition("(log: ")[2][:-1]).read_text()
 
 
+@pytest.mark.heavy(reason="its cases take many seconds together")
 @pytest.mark.parametrize(
     "name, line, code",
     [

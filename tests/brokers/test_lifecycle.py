@@ -67,6 +67,7 @@ def test_broker_up_without_compose_starts_a_node_that_the_scripts_find(
         assert broker.run_down() == 0
 
 
+@pytest.mark.heavy(reason="it takes many seconds")
 def test_a_node_that_another_program_stops_leaves_no_zombie(
     server, own_state, docker_without_compose, monkeypatch
 ):

@@ -21,6 +21,7 @@ def test_a_node_that_does_not_answer_rabbitmqctl_is_an_error_of_the_kit(shared_n
         shared_node.ctl("status", timeout=0.01)
 
 
+@pytest.mark.heavy(reason="it takes many seconds")
 @pytest.mark.not_on_windows("it has no SIGTERM")
 def test_a_node_that_does_not_stop_is_killed_and_keeps_its_messages(own_kit, monkeypatch, capsys):
     own_kit.declare()

@@ -46,7 +46,7 @@ def test_an_orderly_stop_keeps_the_persistent_messages_that_a_count_has_included
         assert sorted(body for _, body in own_kit.messages(kind)) == sorted(kept)
 
 
-@pytest.mark.heavy("3.10", reason="CI runs it on 4.3")
+@pytest.mark.heavy(reason="it takes many seconds")
 @pytest.mark.also_on_rabbitmq("3.10", reason="each version removes its pid file in its own way")
 @pytest.mark.not_on_windows("it has no SIGTERM")
 def test_a_node_that_dies_while_it_stops_has_not_stopped_in_order(own_kit, monkeypatch):

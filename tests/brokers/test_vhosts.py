@@ -109,6 +109,7 @@ def test_empty_queues_with_the_kits_names_are_not_the_demos_to_delete(tenant):
     assert definitions(tenant) == before
 
 
+@pytest.mark.heavy(reason="it takes many seconds")
 @pytest.mark.parametrize("has_api", [True, False])
 def test_the_queues_of_a_demo_stay_while_it_runs_and_go_once_it_is_killed(tenant, has_api):
     tenant = tenant if has_api else tenant.using(management=NO_API)
@@ -121,6 +122,7 @@ def test_the_queues_of_a_demo_stay_while_it_runs_and_go_once_it_is_killed(tenant
     assert definitions(tenant) == before
 
 
+@pytest.mark.heavy(reason="it takes many seconds")
 def test_ctrl_c_while_the_demo_starts_a_script_does_not_block_the_next_demo(tenant):
     before = definitions(tenant)
     assert start(tenant, INTERRUPTED_AT_A_START + DEMO).end(120) == 130
@@ -149,6 +151,7 @@ def test_a_queue_that_was_bound_to_the_exchange_of_a_killed_demo_stays_bound(ten
     ]
 
 
+@pytest.mark.heavy(reason="it takes many seconds")
 def test_only_the_vhost_of_a_killed_demo_that_nobody_uses_is_deleted(own_kit):
     api, namesake = own_kit.node.management, "kit-demo-0000cafe"
     earlier = {each["name"] for each in api.request("GET", "vhosts")}  # other tests share the node

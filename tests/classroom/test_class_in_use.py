@@ -46,6 +46,7 @@ def limit_as_an_earlier_release(api: ManagementClient, vhost: str) -> None:
     api.request("PUT", f"operator-policies/{vhost}/{SIZE_POLICY}", policy)
 
 
+@pytest.mark.heavy(reason="its cases take many seconds together")
 @on_both_versions
 @pytest.mark.parametrize("is_earlier", [False, True], ids=["new class", "earlier class"])
 @pytest.mark.parametrize("queue_type", ["classic", "quorum"])
@@ -71,6 +72,7 @@ def test_a_full_queue_of_a_student_refuses_new_messages_and_keeps_the_confirmed(
         assert [own.basic_get(queue, auto_ack=True)[2] for _ in confirmed] == confirmed
 
 
+@pytest.mark.heavy(reason="it takes many seconds")
 def test_show_says_that_a_class_drops_its_oldest_messages_until_up_has_run(teacher, students):
     def is_warned() -> bool:
         return "borra sus mensajes más antiguos" in succeeded(classroom(teacher, "show")).stdout
@@ -96,6 +98,7 @@ def test_a_students_own_length_limit_drops_the_oldest_only_if_the_queue_asks_for
         assert own.basic_get("newest", auto_ack=True)[2] == b"second"
 
 
+@pytest.mark.heavy(reason="it takes many seconds")
 @on_both_versions
 def test_the_kits_queues_keep_at_least_once_and_pass_their_checks(teacher, students):
     own = teacher.using(url=students["luis-mora"], management=teacher.node.management_url)
@@ -143,6 +146,7 @@ def test_names_that_differ_only_in_accents_or_past_the_column_get_their_user(fir
     assert names["ana"].endswith(" (ana)") and names["ana-2"].endswith(" (ana-2)")
 
 
+@pytest.mark.heavy(reason="it takes many seconds")
 @on_both_versions
 def test_down_counts_what_it_deletes_and_leaves_the_brokers_retries_working(teacher, students):
     api = teacher.node.management

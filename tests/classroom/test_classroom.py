@@ -270,6 +270,7 @@ def in_class(url: str) -> str:
     return BrokerUrl(url).with_vhost("clase")
 
 
+@pytest.mark.heavy(reason="it takes many seconds")
 def test_the_same_list_again_changes_nothing_and_a_new_name_is_added(teacher, students, tmp_path):
     assert [*students][:3] == ["ana-gil", "ana-gil-2", "inigo-obrien"]
     with channel(students["ana-gil"]) as own:
@@ -294,8 +295,8 @@ def test_a_class_that_lives_on_loses_the_policy_of_a_killed_deletion(teacher, st
     assert [policy["name"] for policy in api.request("GET", "policies/ana-gil")] == [SIZE_POLICY]
 
 
+@pytest.mark.heavy(reason="it takes many seconds")
 @pytest.mark.also_on_rabbitmq("3.10", reason="only an older version has known faults")
-@pytest.mark.heavy("3.10", reason="it starts a node of that version for one sentence")
 def test_the_teacher_is_told_of_a_broker_with_known_faults(teacher, students):
     version = node.local_node().ctl("version").strip()
     said = succeeded(classroom(teacher, "up")).stdout
@@ -405,6 +406,7 @@ def test_a_sheet_that_the_teacher_has_changed_is_neither_replaced_nor_deleted(
     }
 
 
+@pytest.mark.heavy(reason="it takes many seconds")
 def test_the_teacher_sees_who_is_connected_and_who_is_stuck(teacher, students):
     inigo = teacher.using(url=students["inigo-obrien"], state=teacher.state.with_name("inigo"))
 
@@ -435,6 +437,7 @@ def test_no_program_of_a_student_keeps_the_teacher_from_seeing_the_class():
     assert state.programs == ["mine", "sin nombre (2)"]
 
 
+@pytest.mark.heavy(reason="it takes many seconds")
 def test_the_demo_plays_in_an_empty_vhost_of_a_student_and_leaves_its_queues(teacher, students):
     url = students["ana-gil-2"]
     own = teacher.using(url=url)
@@ -449,6 +452,7 @@ def test_the_demo_plays_in_an_empty_vhost_of_a_student_and_leaves_its_queues(tea
         isolated_url(url, "", "1,2").__enter__()
 
 
+@pytest.mark.heavy(reason="it takes many seconds")
 def test_the_demo_deletes_no_queue_that_is_too_busy_to_say_what_it_has(teacher, students):
     own = teacher.using(url=students["ana-gil-2"])
     own.call_ok("setup_queues.py", "--reset", "--yes", "--force")
@@ -459,6 +463,7 @@ def test_the_demo_deletes_no_queue_that_is_too_busy_to_say_what_it_has(teacher, 
     own.wait_for_depth("loyalty_queue", 1)
 
 
+@pytest.mark.heavy(reason="it takes many seconds")
 @pytest.mark.parametrize("has_api", [True, False])
 def test_the_demo_leaves_a_students_own_queue_bound_and_sends_it_nothing(
     teacher, students, has_api
@@ -595,6 +600,7 @@ def school(teacher):
     teacher.node.management.request("DELETE", "users/jefa")
 
 
+@pytest.mark.heavy(reason="it takes many seconds")
 def test_a_name_of_the_class_that_somebody_else_has_by_now_is_not_touched(teacher, school):
     up(school, "--students", "3")
     api = teacher.node.management
@@ -652,6 +658,7 @@ def test_a_broker_that_the_kit_did_not_start_may_get_another_address(
     succeeded(classroom(own, "down", "--yes"))
 
 
+@pytest.mark.heavy(reason="its cases take many seconds together")
 @pytest.mark.parametrize(
     "arguments, code, words",
     [

@@ -133,6 +133,7 @@ def test_a_peer_does_the_work_of_the_kit_and_a_kill_loses_and_doubles_nothing(
     )
 
 
+@pytest.mark.heavy(reason="it takes many seconds")
 @pytest.mark.parametrize(
     "ack, work, wrong, again_s",
     [
@@ -254,6 +255,7 @@ def test_a_class_is_graded_from_its_download_and_timed(measured):
     assert found["students"] == 2 and found["class_s"] > 0
 
 
+@pytest.mark.heavy(reason="it takes many seconds")
 def test_no_retry_arrives_before_its_delay_is_over(measured):
     measured.settings = replace(measured.settings, retry_delays=(0.3, 0.6))
     measured.environment["RETRY_DELAYS"] = "0.3,0.6"

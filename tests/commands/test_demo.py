@@ -109,6 +109,7 @@ def test_the_demo_plays_acts_that_fit_on_a_screen_with_enter_between_them(demo):
             assert sum(word in line for line in acts[act]) == 1, word
 
 
+@pytest.mark.heavy(reason="it takes many seconds")
 def test_ctrl_c_at_a_pause_ends_the_demo_with_130_and_leaves_nothing(demo):
     code, lines = demo(press_ctrl_c)
     assert code == 130 and lines[-1] == "Interrumpido con Ctrl-C."

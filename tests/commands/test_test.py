@@ -97,6 +97,7 @@ def test_draw():
     assert first == second
 
 
+@pytest.mark.heavy(reason="its cases take many seconds together")
 @pytest.mark.slow
 @pytest.mark.parametrize(
     "text, flags, totals",

@@ -24,6 +24,7 @@ def copy(tmp_path):
     return KitWithoutRabbitMQ(tmp_path / "kit")
 
 
+@pytest.mark.heavy(reason="it takes many seconds")
 @pytest.mark.parametrize(
     "docker, advice, wrong_advice",
     [
@@ -57,6 +58,7 @@ def test_in_ci_a_bare_pytest_fails_without_a_broker(copy, tmp_path, monkeypatch)
     assert code == 1 and "abre Docker Desktop" in printed
 
 
+@pytest.mark.heavy(reason="its cases take many seconds together")
 @pytest.mark.parametrize("choice", ["tests", "-k sample", "-m slow", "--faults"])
 def test_a_path_or_a_choosing_option_also_reaches_the_slow_tests(
     copy, tmp_path, monkeypatch, choice

@@ -59,6 +59,7 @@ def held_at(kit, moment: str, script: str, *flags: str):
     proxy.close()
 
 
+@pytest.mark.heavy(reason="its cases take many seconds together")
 @pytest.mark.slow
 @pytest.mark.parametrize(
     "moment, command",
@@ -139,6 +140,7 @@ def alarm(own_kit):
     own_kit.node.ctl("set_vm_memory_high_watermark", "0.6")
 
 
+@pytest.mark.heavy(reason="it takes many seconds")
 def test_publishing_with_confirms_never_waits_in_an_alarm_and_goes_on_after_it(own_kit, alarm):
     count, body = 10_000, b"x" * 600
     with ConfirmedChannel(own_kit.settings, timeout_s=60) as channel:
@@ -172,8 +174,8 @@ def impatient(own_kit):
     set_limits(1_800_000, 60_000)
 
 
+@pytest.mark.heavy(reason="it takes many seconds")
 @pytest.mark.also_on_rabbitmq("3.10", reason="3.10 closes the channel instead of cancelling")
-@pytest.mark.heavy("3.10", reason="it waits for the timeout again")
 def test_an_event_that_takes_longer_than_the_consumer_timeout_is_done_once(own_kit, impatient):
     """3.10 closes the channel, 4.3 cancels the consumer; pika tells neither to who waits."""
     own_kit.declare()

@@ -14,6 +14,7 @@ def test_its_event_is_a_dead_letter_by_the_time_that_it_ends(kit):
     assert properties.headers["x-first-death-reason"] == "delivery_limit"
 
 
+@pytest.mark.heavy(reason="it takes many seconds")
 @pytest.mark.slow
 def test_without_a_limit_it_stops_by_itself_and_the_event_is_still_in_its_queue(kit):
     assert "intento 50" in kit.run_ok(PROGRAM, "--no-limit").stdout
@@ -29,6 +30,7 @@ def test_it_leaves_a_queue_of_that_name_alone_if_another_program_declared_it(kit
     assert [body for _, body in kit.messages(QUEUE)] == [b"somebody else's"]
 
 
+@pytest.mark.heavy(reason="it takes many seconds")
 @pytest.mark.slow
 def test_it_fails_and_keeps_its_queue_if_a_policy_deletes_the_dead_letter(kit):
     policy = {"pattern": f"^{DEAD_LETTER_QUEUE}$", "definition": {"message-ttl": 1}}

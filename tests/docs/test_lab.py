@@ -114,13 +114,8 @@ def test_the_lab_page_shows_the_delayed_retries_of_rabbitmq_4_3(own_kit, record)
     assert len(lab.recorded) > 3
 
 
-@pytest.mark.parametrize(
-    "event_format",
-    [
-        "cloudevents",
-        pytest.param("flat", marks=pytest.mark.heavy(reason="it repeats all the exercises")),
-    ],
-)
+@pytest.mark.heavy(reason="it takes many seconds")
+@pytest.mark.parametrize("event_format", ["cloudevents", "flat"])
 def test_the_eight_exercises_work_as_described(kit, tmp_path, record, monkeypatch, event_format):
     monkeypatch.setenv("EVENT_FORMAT", event_format)
     root = workshop_in(kit, tmp_path / "kit", record).root
@@ -185,6 +180,7 @@ def test_the_workshop_page_works_as_described(own_kit, tmp_path, record):
         assert channel.queue_declare("loyalty_queue", durable=True).method.message_count == 0
 
 
+@pytest.mark.heavy(reason="it takes minutes under Wine")
 @pytest.mark.only_on_windows(reason="the test above does more; Wine cannot restart a broker")
 def test_the_three_tests_of_the_workshop_work_on_windows(kit, tmp_path):
     lab = workshop_in(kit, tmp_path / "kit", record=False)

@@ -105,6 +105,7 @@ def test_without_a_ledger_no_mail_is_lost_and_a_kill_repeats_at_most_one(kit, fo
     assert kit.depth("dead_letter_queue") == 0
 
 
+@pytest.mark.heavy(reason="it takes many seconds")
 def test_django_stores_each_reading_once_under_its_routing_key(kit, folder, python):
     require(importlib.util.find_spec("django"), "Django")
     assert python("manage.py", "migrate", "--run-syncdb").end() == 0
@@ -121,6 +122,7 @@ def test_django_stores_each_reading_once_under_its_routing_key(kit, folder, pyth
     assert {body.decode() for _, body in kit.messages("readings.dead")} == {json.dumps(OTHER)}
 
 
+@pytest.mark.heavy(reason="it takes many seconds")
 def test_sqlalchemy_stores_each_change_once_with_its_type(kit, folder, python):
     require(importlib.util.find_spec("sqlalchemy"), "SQLAlchemy")
     run_under_kills(
@@ -132,6 +134,7 @@ def test_sqlalchemy_stores_each_change_once_with_its_type(kit, folder, python):
     assert {body.decode() for _, body in kit.messages("dead_letter_queue")} == {json.dumps(OTHER)}
 
 
+@pytest.mark.heavy(reason="it takes many seconds")
 def test_each_task_is_answered_to_its_reply_to_and_keeps_its_priority(kit, python):
     answers = []
 

@@ -152,6 +152,7 @@ def test_confirmed_events_are_not_sent_again(kit):
     assert kit.call_ok(PUBLISHER, "--resume").stdout == "No queda nada por enviar.\n"
 
 
+@pytest.mark.heavy(reason="it takes many seconds")
 @pytest.mark.slow
 def test_level_3_exits_with_3_and_keeps_its_events_when_no_queue_takes_them(kit):
     with kit.channel() as channel:

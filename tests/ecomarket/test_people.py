@@ -79,6 +79,7 @@ def test_the_people_of_format_11_stay_known_in_their_scope_and_no_address_stays(
     assert_is_migrated_at_the_next_start(state)
 
 
+@pytest.mark.heavy("windows", reason="it takes seconds under Wine")
 @pytest.mark.parametrize("statement", ["UPDATE", "COMMIT", "VACUUM", "PRAGMA wal_", "DELETE"])
 def test_a_migration_that_is_killed_is_finished_by_the_next_start(state, statement):
     killed = subprocess.run([sys.executable, "-c", DIES_BEFORE, state, statement], cwd=ROOT)

@@ -36,6 +36,7 @@ def written(file, text):
     return file
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the judge")
 def test_in_a_students_vhost_a_queue_of_the_same_name_keeps_its_messages(
     laptop, tmp_path, monkeypatch, capsys
 ):
@@ -107,6 +108,7 @@ def test_the_command_writes_a_skeleton_and_ends_its_json_with_the_stage(server, 
     )
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the judge")
 @pytest.mark.any_broker
 def test_the_table_of_a_folder_has_the_stage_and_says_what_is_no_program(laptop, tmp_path):
     (folder := tmp_path / "entregas").mkdir()

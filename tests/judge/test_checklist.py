@@ -62,6 +62,7 @@ def test_the_kit_and_the_solution_get_ten_yeses_beside_queues_that_stay(kit, tmp
     assert queues_of(kit.with_api()) == before and kit.depth("email_queue") == 1
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the judge")
 @pytest.mark.slow
 @pytest.mark.any_broker
 def test_an_exchange_of_another_type_is_a_no_and_so_is_its_demo(kit, project):
@@ -71,6 +72,7 @@ def test_an_exchange_of_another_type_is_a_no_and_so_is_its_demo(kit, project):
     assert "otro tipo" in row.cells["fanout"].reason
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the judge")
 @pytest.mark.slow
 @pytest.mark.any_broker
 def test_a_missing_file_is_a_no_and_a_missing_package_is_not(kit, project, teachers_port):
@@ -176,6 +178,7 @@ def test_a_project_that_copies_on_another_connection_and_rejects_is_ticked_too(
     assert failing(row) == of_what_it_lacks | cells, row.list_reasons()
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the judge")
 @pytest.mark.slow
 @pytest.mark.any_broker
 def test_on_a_busy_machine_what_did_not_happen_is_unchecked(kit, tmp_path, monkeypatch):
@@ -186,6 +189,7 @@ def test_on_a_busy_machine_what_did_not_happen_is_unchecked(kit, tmp_path, monke
     assert grading.check_project(kit.url, tmp_path / "leo").cells["nivel 2"].mark == UNCHECKED
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the judge")
 @pytest.mark.slow
 @pytest.mark.any_broker
 def test_on_a_busy_machine_a_script_that_has_crashed_keeps_its_own_words(

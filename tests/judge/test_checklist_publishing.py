@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.support.checklist import SHARED, check_mistake, with_heavy_marks
+from tests.support.checklist import SHARED, check_mistake
 from tools.judge.checklist.cells import NO, UNCHECKED
 from tools.judge.checklist.projects import LOYALTY, PUBLISHER
 
@@ -31,11 +31,11 @@ MISTAKES = {
         *(SHARED, "queue_declare(queue, durable=True", "queue_declare(queue, durable=False"),
     ),
 }
-IN_CI = {"transient", "a transient queue"}
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the judge")
 @pytest.mark.slow
 @pytest.mark.any_broker
-@pytest.mark.parametrize("mistake", with_heavy_marks(MISTAKES, IN_CI))
+@pytest.mark.parametrize("mistake", MISTAKES)
 def test_a_mistake_of_one_line_changes_only_its_own_cells(kit, tmp_path, mistake):
     check_mistake(kit.url, tmp_path, *MISTAKES[mistake])

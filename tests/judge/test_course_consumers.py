@@ -61,6 +61,7 @@ def test_after_one_edit_build_and_grade_say_what_passed_and_what_was_not_checked
     assert laptop.depth("email_queue") == 1  # the student's own queue of that name
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the judge")
 @pytest.mark.parametrize(
     "stage, why, old, new",
     [
@@ -81,11 +82,13 @@ def test_a_mistake_with_messages_fails_its_stage(kit, consumer, stage, why, old,
     assert stage_of_variant(kit, consumer, stage, old, new).failure.why == why
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the judge")
 def test_a_dead_letter_queue_that_another_script_may_bind_neither_passes_nor_fails(kit, consumer):
     result = stage_of_variant(kit, consumer, 8, BIND_DEAD_LETTERS, "")
     assert not result.failure and "no declara" in result.unchecked
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the judge")
 def test_the_kits_template_passes_although_it_asks_whether_its_queue_exists(kit, tmp_path):
     for package in "common", "terminal", "ecomarket":
         shutil.copytree(ROOT / package, tmp_path / package)
@@ -140,6 +143,7 @@ def test_a_retry_whose_body_was_written_again_is_no_accepted_event(kit, consumer
     assert set(sent) <= set(re.findall(r"\w+", REASONS["not accepted"].what_to_write))
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the judge")
 @pytest.mark.parametrize(
     "new, why, words",
     [
@@ -166,6 +170,7 @@ channel.start_consuming()
 """
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the judge")
 @pytest.mark.parametrize(
     "queue, log_format, why",
     [

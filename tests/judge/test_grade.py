@@ -162,6 +162,7 @@ def test_a_program_that_was_written_beside_the_kits_scripts_is_graded_elsewhere_
     assert ended(tmp_path, "import common, json\nprint(json)").exit_code == 0
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the judge")
 def test_a_program_cannot_print_the_verdict(server, tmp_path):
     (tmp_path / "reto1_fake.py").write_text(
         f"print('{{}}\\n{FAKE}' + chr(27) + '[2J')\nraise SystemExit(0)\n", encoding="utf-8"

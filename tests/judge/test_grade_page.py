@@ -50,6 +50,7 @@ def graded(shared_node, tmp_path, monkeypatch):
     return judged
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the judge")
 def test_a_broken_rule_leaves_a_page_of_its_first_event_and_a_valid_program_none(
     graded, page, tmp_path, capsys, monkeypatch
 ):

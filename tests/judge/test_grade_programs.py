@@ -52,6 +52,7 @@ def test_a_solution_of_the_teachers_page_passes(number, seed, mortal_node, tmp_p
     assert result.verdict == "valid", repr(result)  # pytest would shorten the object itself
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the judge")
 @by_seed
 @pytest.mark.parametrize("number", (1, 2, 3, 4, 5, 7) if SEEDS > 1 else (3,))
 def test_the_kits_own_consumer_passes_as_it_is_or_with_one_call(

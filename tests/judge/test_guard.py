@@ -66,6 +66,7 @@ def assert_led(run, files, port):
     run.judge.accept()[0].close()
 
 
+@pytest.mark.heavy("windows", reason="it takes seconds under Wine")
 @pytest.mark.parametrize(
     "text",
     [
@@ -211,6 +212,7 @@ def grade_one(shared_node, tmp_path, monkeypatch, capsys):
     return grade_one
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the judge")
 @pytest.mark.any_broker
 @pytest.mark.parametrize("way", ["file", "command"])
 def test_a_challenge_in_node_is_graded_beside_a_running_broker_without_a_question(
@@ -245,6 +247,7 @@ def test_java_in_a_folder_is_not_run_beside_a_running_broker_even_with_yes(
     assert f"tu broker de 127.0.0.1:{teachers_port}: detén ese broker" in row["frase"]
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the judge")
 @pytest.mark.any_broker
 @pytest.mark.skipif(not shutil.which("java"), reason="no Java on this machine")
 @pytest.mark.parametrize("variable", ["EFFECTS_FILE", "STATE_DIR"])

@@ -53,6 +53,7 @@ def test_the_hints_lead_to_a_program_that_obeys_simulated_failures_by_hand(kit, 
     assert len(effects) == len(set(effects)) == 11
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the judge")
 def test_without_a_broker_the_skeleton_says_so_and_keeps_trying(kit, file):
     judge = judge_of(kit.url, file, skeleton_with("", file.suffix))
     environment = kit.environment(RABBITMQ_URL=f"amqp://127.0.0.1:{free_port()}")

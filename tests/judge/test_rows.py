@@ -185,6 +185,7 @@ def test_the_last_words_of_a_program_are_no_part_of_its_stack_trace(output, caus
 # ---------------------------------------------------------------- the table
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the judge")
 def test_a_project_has_a_row_for_its_consumer_and_one_for_all_else(table_of):
     table = table_of(PROJECT)
     assert verdicts(table) == {"ana/avisos.py": "DESCONOCIDO", "ana": "SIN CALIFICAR"}
@@ -197,6 +198,7 @@ def test_a_project_has_a_row_for_its_consumer_and_one_for_all_else(table_of):
     }
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the judge")
 @pytest.mark.parametrize(
     "old, new",
     [
@@ -213,6 +215,7 @@ def test_a_mistake_in_a_shared_module_marks_only_the_consumer(table_of, old, new
     assert verdicts(table) == {"ana/avisos.py": "NO VÁLIDO", "ana": "SIN CALIFICAR"}
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the judge")
 def test_a_consumer_that_binds_a_missing_exchange_is_marked_and_a_reader_is_not(table_of):
     consumer = CONNECTION.replace('"user_events"', '"registros"') + 'listen("avisos", print)'
     reader = f"{CONNECTION.partition('    channel.queue_declare')[0]}    return channel\n"
@@ -239,6 +242,7 @@ def test_nobody_vanishes(table_of, tmp_path):
     assert table["gus/main.go"]["frase"] == jobs.OTHER_LANGUAGE_REASON
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the judge")
 def test_with_a_challenge_for_all_the_rest_of_a_folder_still_shares_one_row(table_of):
     files = {"ana/main.py": f"import ayuda, reto4_db\n{solution(4)}", "ana/reto4_db.py": ""}
     files["ana/ayuda.py"] = "# basic_consume(q)"
@@ -270,12 +274,14 @@ def test_the_workshops_hand_in_is_judged_without_a_flag(table_of, exchange_type)
     assert (row["etapa"], "sin comprobar" in row["warnings"]) == ("5", exchange_type == "topic")
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the judge")
 def test_with_course_the_kits_service_publisher_and_reader_get_no_mark(table_of):
     names = "users_service.py", "events_publisher_levels.py", "dead_letter_consumer.py"
     files = {f"ines/{name}": edited(name, "8000)", "0)") for name in names}
     assert verdicts(table_of(files, course=True)) == {"ines": "SIN CALIFICAR"}
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the judge")
 def test_one_consumer_of_the_workshop_goes_by_stages_unless_it_reads_the_challenges_queue(
     shared_node, table_of, tmp_path, capsys
 ):
@@ -287,6 +293,7 @@ def test_one_consumer_of_the_workshop_goes_by_stages_unless_it_reads_the_challen
     assert f"DESCONOCIDO: {ALL_CHECKED_PASSED}" in capsys.readouterr().out
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the judge")
 @pytest.mark.parametrize(
     "files",
     [
@@ -303,6 +310,7 @@ def test_a_program_that_runs_by_hand_runs_under_the_judge(table_of, files):
     assert table[program]["veredicto"] == "VÁLIDO", table
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the judge")
 def test_a_consumer_that_opens_a_file_from_above_for_each_event_is_not_failed_for_it(table_of):
     program = CONNECTION + 'listen("avisos", lambda event: open("plantilla.txt"))'
     table = table_of({"ana/src/avisos.py": program, "ana/plantilla.txt": ""})
@@ -316,6 +324,7 @@ def test_a_students_broken_package_is_not_replaced_by_the_kits(table_of, folder)
     assert "ZeroDivisionError" in table[f"{folder}reto4.py"]["frase"]
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the judge")
 def test_a_classmates_loose_topology_costs_no_verdict(table_of):
     files = {"ecomarket/__init__.py": edited("ecomarket/__init__.py", '"user_events"', '"de_leo"')}
     table = table_of(files | {"ana.py": edited("docs/coupon_consumer.py"), "reto1_leo.py": ""})
@@ -359,12 +368,14 @@ def test_a_challenge_that_only_its_test_calls_keeps_its_row(table_of):
     assert table_of(files)["ana/reto4.py"]["veredicto"] == "DESCONOCIDO"
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the judge")
 def test_a_consumer_that_another_file_imports_keeps_its_row(table_of):
     consumer = CONNECTION.replace(BIND, "pass") + 'listen("avisos", print)'
     table = table_of({"ana/avisos.py": consumer, "ana/main.py": "import avisos"})
     assert verdicts(table) == {"ana/avisos.py": "NO VÁLIDO", "ana/main.py": "NO VÁLIDO"}
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the judge")
 @pytest.mark.parametrize("also", ["", "import conexion"], ids=["is not run", "is run"])
 def test_a_program_that_only_ungraded_files_import_is_named_in_its_folders_row(table_of, also):
     files = {"ana/publicador.py": "def publicar(): pass", "ana/textos.py": ""}
@@ -420,6 +431,7 @@ def test_the_judge_knows_each_file_that_the_kit_has_among_its_solutions():
     assert {file.relative_to(ROOT).as_posix() for file in files} <= jobs.SOLUTION_FILES
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the judge")
 def test_a_row_says_why_the_last_stage_is_unchecked_and_that_reconnecting_is_untried(table_of):
     losing = CONNECTION.replace('"x-dead-letter-exchange": ""', '"x-dead-letter-exchange": "no"')
     programs = {"ana": CONNECTION, "leo": losing, "sol": CONNECTION.replace(BIND, "pass")}

@@ -159,6 +159,7 @@ def test_an_event_reaches_each_consumer_without_setup_queues(project):
     analytics.wait_for("usuarios nuevos: 1")
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the judge")
 @pytest.mark.parametrize(
     "level, delivery_mode, words",
     [
@@ -305,7 +306,6 @@ def test_a_failed_event_whose_retry_queue_was_deleted_is_not_lost(project, kit):
 
 
 @pytest.mark.also_on_rabbitmq("3.10", reason="each version stops and recovers in its own way")
-@pytest.mark.heavy("3.10", reason="CI runs it on 4.3")
 @pytest.mark.heavy(reason="it restarts a broker under three consumers")
 def test_a_restart_of_the_broker_loses_only_level_1_and_the_consumers_go_on(own_kit, folder):
     project = Project(own_kit, folder)
@@ -357,6 +357,7 @@ def test_a_body_that_is_no_event_ends_in_the_dlq_byte_for_byte(project, kit):
     assert sorted(body for _, body in kit.messages(DLQ)) == sorted(bodies)
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the judge")
 def test_odd_headers_and_properties_do_not_keep_a_failed_event_from_the_dlq(project, kit):
     project.shorten_delays()
     consumer = project.listen(EMAIL)
@@ -502,6 +503,7 @@ def test_in_a_notebooks_cell_the_reader_runs_and_its_interruption_spares_the_ker
 # ---------------------------------------------------------------- the page
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the judge")
 def test_the_page_leads_from_the_kits_queues_to_these_and_back(project, kit):
     kit = kit.using(delays="5,30,120").with_api()
     page = read(FOLDER / "README.md")

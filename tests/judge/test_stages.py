@@ -262,6 +262,7 @@ def test_an_effect_that_is_read_at_an_earlier_ack_stays_after_its_own_delivery(t
     )
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the judge")
 @pytest.mark.parametrize("stage", range(1, 9))
 def test_the_solution_of_a_stage_passes_it_without_a_warning(kit, tmp_path, stage):
     judge = judge_of(kit.url, tmp_path / "mío.py", stage_solution(stage))
@@ -300,6 +301,7 @@ def test_programs_of_other_styles_get_their_verdicts_and_warnings(kit, tmp_path)
         }
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the judge")
 @pytest.mark.any_broker
 @pytest.mark.parametrize("name", AFTER_A_404)
 def test_a_404_fails_only_a_program_that_does_not_recover(kit, tmp_path, name):
@@ -308,6 +310,7 @@ def test_a_404_fails_only_a_program_that_does_not_recover(kit, tmp_path, name):
     assert outcome(judge, numbers)[0] == failure
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the judge")
 @pytest.mark.any_broker
 def test_a_404_that_the_program_recovers_from_breaks_no_rule_of_a_challenge(kit, tmp_path):
     asks = """connection = pika.Connection(pika.URLParameters(URL))
@@ -331,6 +334,7 @@ def test_a_retry_queue_that_is_not_durable_is_a_warning_where_the_broker_allows_
         assert found[0] is None and format_risk_warning(risks.NOT_DURABLE, "wait0") in found[1]
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the judge")
 @pytest.mark.any_broker
 def test_retries_that_outlast_the_judge_are_named(kit, tmp_path, monkeypatch):
     for module in "scenario", "checks":

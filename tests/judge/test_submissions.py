@@ -36,6 +36,7 @@ def test_a_program_finds_the_file_beside_it_and_leaves_none_there(shared_node, t
     assert sorted(os.listdir(tmp_path)) == ["datos", "program.py"]
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the judge")
 def test_a_right_program_is_valid_behind_a_proxy(shared_node, tmp_path, monkeypatch):
     with socket.socket() as proxy:
         proxy.bind(("127.0.0.1", 0))  # It does not listen, so it refuses every call.
@@ -70,6 +71,7 @@ def test_the_students_own_hosts_stay_away_from_the_proxy(
     assert no_proxy_variables(tmp_path) == {"no_proxy": hosts, "NO_PROXY": hosts}
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the judge")
 @pytest.mark.parametrize(
     "name, text",
     [("reto1.py", solution(1)), ("eva.py", stage_solution(8))],
@@ -85,6 +87,7 @@ def test_another_students_file_with_a_name_of_python_changes_no_verdict(
     assert result.verdict == "valid" and "queue.py" not in result.reason, repr(result)
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the judge")
 @pytest.mark.parametrize("graded", ["reto4.py", "queue.py"])
 def test_one_program_is_valid_beside_a_name_of_python_or_with_it(
     shared_node, tmp_path, monkeypatch, capsys, graded
@@ -189,6 +192,7 @@ def test_a_right_and_slow_program_is_told_its_pace(shared_node, tmp_path, monkey
     assert result.cause == "timeout" and "el programa tarda 1." in result.reason
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the judge")
 @pytest.mark.parametrize(
     "line, words",
     [

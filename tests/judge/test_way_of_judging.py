@@ -65,6 +65,7 @@ def test_a_consumer_without_effects_is_told_of_the_flag_and_passes_stage_3_with_
     assert json.loads(said).items() >= {"course": False, "passed_before": False}.items()
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the judge")
 def test_no_course_makes_build_look_for_effects(laptop, run):
     _, said = run("build", NAMES_A_FIELD, "--no-course", "--json")
     assert json.loads(said).items() >= {"course": False, "why": "no effect"}.items()

@@ -50,6 +50,7 @@ def require_transient_queues(kit) -> None:
         pytest.skip("this broker admits no queue that is not durable")
 
 
+@pytest.mark.heavy(reason="its cases take many seconds together")
 @pytest.mark.parametrize(
     "command, durable, queues",
     [
@@ -75,6 +76,7 @@ def test_the_first_advice_about_empty_classic_queues_makes_the_script_work(
     assert_neighbour_is_untouched(kit)
 
 
+@pytest.mark.heavy(reason="it takes many seconds")
 @pytest.mark.parametrize("durable", [True, False])
 def test_the_advice_about_classic_queues_with_messages_loses_none(kit, durable):
     if not durable:

@@ -40,6 +40,7 @@ def test_levels_1_and_2_name_an_alarm_while_they_wait_and_when_they_give_up(alar
     assert ended.returncode == EXIT_PARTLY and "Se perdió la conexión con el broker" in ended.stderr
 
 
+@pytest.mark.heavy(reason="it takes many seconds")
 def test_the_last_advice_of_level_3_is_about_the_alarm_that_it_has_named(alarmed):
     ended = alarmed.call(PUBLISHER, "--level", "3", *USER, "--timeout", "5")
     assert "alarma de memoria o de disco. Se espera" in ended.stdout

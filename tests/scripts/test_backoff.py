@@ -89,6 +89,7 @@ def test_what_a_refused_login_has_kept_from_leaving_is_not_counted_as_sent(kit):
         assert "eventos/s" not in said
 
 
+@pytest.mark.heavy(reason="it takes many seconds")
 @pytest.mark.slow
 def test_an_event_that_left_without_an_answer_is_not_called_unsent(kit, proxy):
     kit.declare()

@@ -176,6 +176,7 @@ def assert_is_handled_at_its_first_attempt(kit) -> None:
     assert (record["outcome"], record["attempt"]) == ("done", 1)
 
 
+@pytest.mark.heavy(reason="it takes many seconds")
 def test_leaving_the_debugger_is_no_failure_and_no_crash(edited, kit):
     insert(edited, "breakpoint()", WORK)
     kit.publish_event()
@@ -255,6 +256,7 @@ def test_an_earlier_password_in_the_environment_is_named_and_not_shown(edited, k
     assert "RABBITMQ_PASSWORD viene del entorno" in error and "corrígelos en .env" not in error
 
 
+@pytest.mark.heavy(reason="its cases take many seconds together")
 @pytest.mark.parametrize(
     "respelled, outcome",
     [

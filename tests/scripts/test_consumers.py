@@ -409,6 +409,7 @@ def test_a_killed_consumer_loses_nothing_and_repeats_no_effect(kit):
 # ---------------------------------------------------------------- stopping
 
 
+@pytest.mark.heavy(reason="it takes many seconds")
 @pytest.mark.slow
 @pytest.mark.parametrize("signal_number", [
     signal.SIGINT,
@@ -568,6 +569,7 @@ def test_an_event_that_crashes_its_consumer_repeatedly_becomes_a_dead_letter(kit
     assert kit.depth("loyalty_queue") == 0
 
 
+@pytest.mark.heavy(reason="it takes many seconds")
 @pytest.mark.slow
 def test_events_that_crash_their_consumer_make_no_dead_letter_of_those_behind_them(kit):
     declare(kit)

@@ -34,6 +34,7 @@ def answer(monkeypatch, *answers) -> list[str]:
     return asked
 
 
+@pytest.mark.heavy(reason="its cases take many seconds together")
 @pytest.mark.slow
 @pytest.mark.parametrize("flags, queue", COMMANDS)
 @pytest.mark.parametrize("second_answer", [False, True])

@@ -113,6 +113,7 @@ def test_a_declare_that_binds_only_on_its_first_call_binds(edited, kit):
 # ---------------------------------------------------------------- a copy
 
 
+@pytest.mark.heavy(reason="its cases take many seconds together")
 @pytest.mark.parametrize(
     "has_original_run, flags", [(True, []), (False, []), (False, ["--ephemeral"])]
 )
@@ -149,6 +150,7 @@ def test_a_copy_of_a_consumer_that_is_not_in_consumers_cannot_take_its_queue(edi
     start_and_stop(edited, "push.py")
 
 
+@pytest.mark.heavy(reason="it takes many seconds")
 @pytest.mark.parametrize("changes", [OWN_QUEUE, ('"loyalty"', '"sms"')])
 def test_an_original_that_has_renamed_its_file_is_still_guarded_from_its_copies(edited, changes):
     (edited.folder / LOYALTY).rename(edited.folder / "lealtad.py")
@@ -200,6 +202,7 @@ def test_an_ephemeral_copy_that_changes_both_and_its_original_each_do_an_event_o
     assert kit.report(LOYALTY) == {"accounts": 1, "points": 100}
 
 
+@pytest.mark.heavy(reason="it takes many seconds")
 @pytest.mark.parametrize("changes", [('"sms_queue"', '"push_queue"'), ('"sms"', '"push"')])
 def test_a_copy_that_has_run_only_with_an_ephemeral_queue_claims_nothing(edited, changes):
     edited.edit(LOYALTY, *OWN_QUEUE, '"loyalty"', '"sms"', save_as="sms.py")
@@ -223,6 +226,7 @@ def test_a_script_that_consumers_lists_is_the_original_even_if_it_has_no_claim(e
     start_and_stop(edited, "sms_consumer.py")
 
 
+@pytest.mark.heavy(reason="it takes many seconds")
 @pytest.mark.parametrize("flags", [["--ephemeral"], []])
 def test_a_script_and_an_earlier_ephemeral_one_of_its_name_each_do_an_event(edited, kit, flags):
     edited.edit(LOYALTY, *OWN_QUEUE, '"loyalty"', '"sms"', save_as="sms.py")
@@ -252,6 +256,7 @@ def test_what_a_script_did_with_an_ephemeral_queue_stays_done_with_its_durable_o
         assert consumer.end() == 0 and outcome in consumer.text()
 
 
+@pytest.mark.heavy(reason="its cases take many seconds together")
 @pytest.mark.parametrize(
     "starts",
     [
@@ -349,6 +354,7 @@ def test_a_consumer_whose_queue_is_renamed_still_knows_what_it_has_done(edited, 
     assert "procesados 1, duplicados 1" in edited.run(script, "--limit", "2")
 
 
+@pytest.mark.heavy(reason="it takes many seconds")
 @pytest.mark.parametrize(
     "scope, done_at",
     [("\tsms_queue", 7.5), ("", 7.25), ("", 7)],
@@ -391,6 +397,7 @@ def test_an_order_that_is_sent_again_with_a_new_time_is_discarded_by_its_own_id(
     assert json.loads(body)["event_id"] == "pedido-8"
 
 
+@pytest.mark.heavy(reason="it takes many seconds")
 @pytest.mark.parametrize("event_format", ["cloudevents", "flat"])
 def test_a_field_survives_the_outbox_the_retries_and_a_replay(edited, kit, event_format):
     publisher = "events_publisher_levels.py"
@@ -426,6 +433,7 @@ def test_a_listed_type_is_one_type_however_it_is_spelt(edited, kit):
     assert "activada para PagoAceptado" in printed
 
 
+@pytest.mark.heavy(reason="it takes many seconds")
 def test_own_delays_are_declared_checked_and_freed(edited, kit):
     edited.add_sms('QueueName("sms_queue", retry_delays=(7))')
     assert "sms_queue.retry.7s" in edited.run("setup_queues.py", "--check", code=1)

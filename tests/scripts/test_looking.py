@@ -50,6 +50,7 @@ def counts_a_nack(kit) -> bool:
     return [int(part) for part in re.findall(r"\d+", version)] < [4, 3]
 
 
+@pytest.mark.heavy(reason="it takes many seconds")
 @pytest.mark.parametrize("kind", ["policies", "operator-policies"])
 def test_a_look_is_refused_where_it_would_count_and_what_is_offered_works(team, kind):
     limit_deliveries(team, 1, kind)
@@ -72,6 +73,7 @@ def test_all_can_be_replayed_under_the_policy(kit):
     assert [properties.message_id for properties, _ in kit.messages("email_queue")] == [event_id]
 
 
+@pytest.mark.heavy(reason="it takes many seconds")
 @pytest.mark.parametrize("flags", [LIVE, ("--export", "copy.jsonl")], ids=["live", "export"])
 def test_without_the_api_a_loss_is_counted_and_not_denied(team, flags):
     limit_deliveries(team, 1)

@@ -75,6 +75,7 @@ def test_a_students_queues_are_never_freed(kit, queue_type):
     assert queues_of(kit) == students and kit.depth("email_queue") == 1
 
 
+@pytest.mark.heavy(reason="it takes many seconds")
 @pytest.mark.slow
 @pytest.mark.any_broker
 def test_messages_are_named_and_need_a_yes_also_without_a_management_api(kit):
@@ -88,6 +89,7 @@ def test_messages_are_named_and_need_a_yes_also_without_a_management_api(kit):
     assert queues_of(kit) == set()
 
 
+@pytest.mark.heavy(reason="it takes many seconds")
 @pytest.mark.slow
 @pytest.mark.parametrize("flags, named", [((), "leen de email_queue"), (("--ephemeral",), EMAIL)])
 def test_nothing_is_freed_while_a_program_runs_that_would_declare_it_again(kit, flags, named):

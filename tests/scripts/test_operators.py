@@ -261,6 +261,7 @@ def test_a_proxy_that_refuses_a_get_with_a_body_is_passed():
 # ---------------------------------------------------------------- the same consumer twice
 
 
+@pytest.mark.heavy(reason="it takes many seconds")
 @pytest.mark.slow
 def test_both_processes_of_a_consumer_say_that_they_share_the_events(kit):
     first = kit.start_consumer("email")

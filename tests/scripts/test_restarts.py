@@ -78,6 +78,7 @@ def test_classic_queues_keep_level_2_and_quorum_queues_both_levels_after_a_crash
         assert queued(kits["quorum"], queue) == sorted(level_1 | level_2 | level_3)
 
 
+@pytest.mark.heavy(reason="it takes many seconds")
 def test_a_frozen_broker_blocks_no_shutdown(own_kit):
     """Scripts that wait until it thaws are tested in tests/faults/test_broker_faults.py."""
     kit = own_kit
@@ -101,6 +102,7 @@ def test_a_frozen_broker_blocks_no_shutdown(own_kit):
     wait_until(lambda: account.ledger(kit, "loyalty") >= confirmed, "its events", loyalty.text)
 
 
+@pytest.mark.heavy(reason="it takes many seconds")
 def test_when_the_broker_dies_consumers_and_views_wait_and_publishers_give_up(own_kit):
     """Level 3 after its timeout; levels 1 and 2 at once, and they report an unknown outcome."""
     kit = own_kit

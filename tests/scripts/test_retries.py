@@ -321,6 +321,7 @@ def test_events_whose_copies_are_refused_wait_without_an_ack_and_hold_nobody_up(
     assert consumer.text().count("no admite mensajes") == 1
 
 
+@pytest.mark.heavy(reason="it takes many seconds")
 @pytest.mark.slow
 @pytest.mark.not_on_windows("it needs rabbitmqctl")
 def test_a_retry_queue_that_answers_nothing_is_named_and_holds_nobody_up(kit):

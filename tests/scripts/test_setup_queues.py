@@ -140,6 +140,7 @@ def test_it_prints_the_tree_with_depths_and_consumers(kit):
     assert lines[-1] == "Sin ack: no se sabe; http://127.0.0.1:9 no responde (--management-url)."
 
 
+@pytest.mark.heavy(reason="it takes many seconds")
 @pytest.mark.slow
 @pytest.mark.windows(reason="a class runs this command on Windows")
 def test_an_event_without_an_ack_is_shown_where_the_management_api_answers(kit, shared_node):
@@ -167,6 +168,7 @@ def test_an_event_without_an_ack_is_shown_where_the_management_api_answers(kit, 
     assert refused.returncode == 1 and "loyalty_queue · listos: 3," in refused.stdout
 
 
+@pytest.mark.heavy(reason="it takes many seconds")
 @pytest.mark.slow
 @pytest.mark.parametrize("answers", [True, False], ids=["management API", "announced"])
 def test_retry_queues_of_other_delays_are_shown_checked_and_reset(kit, shared_node, answers):
@@ -317,6 +319,7 @@ def test_reset_replaces_queues_declared_with_other_arguments(kit, on_broker):
     kit.with_api().call_ok(SETUP, "--check")
 
 
+@pytest.mark.heavy(reason="it takes many seconds")
 @pytest.mark.slow
 def test_reset_refuses_to_delete_messages_without_force(kit):
     kit.call_ok(SETUP)
@@ -378,6 +381,7 @@ def test_what_is_published_while_reset_asks_is_not_deleted_without_force(kit, mo
     kit.wait_for_depth("email_queue", 1)
 
 
+@pytest.mark.heavy(reason="it takes many seconds")
 @pytest.mark.slow
 @pytest.mark.any_broker
 @pytest.mark.parametrize("command", [(SETUP, "--reset", "--force"),
@@ -396,6 +400,7 @@ def test_a_question_may_stand_for_longer_than_the_heartbeat(kit, monkeypatch, co
     kit.wait_for_depth("dead_letter_queue", 0)
 
 
+@pytest.mark.heavy(reason="it takes many seconds")
 @pytest.mark.slow
 @pytest.mark.any_broker
 def test_force_still_asks(kit):

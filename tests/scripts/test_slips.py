@@ -76,6 +76,7 @@ def names_line(text: str, file: str, line: int) -> bool:
     return bool(re.search(rf"{file}\"?, l[ií]nea? {line}\b", text))
 
 
+@pytest.mark.heavy(reason="its cases take many seconds together")
 @pytest.mark.parametrize("script, old, new, code, words", SLIPS, ids=[slip[2] for slip in SLIPS])
 def test_a_slip_is_shown_and_loses_no_event(kit, tmp_path, script, old, new, code, words):
     kit = kit.using(delays="300")

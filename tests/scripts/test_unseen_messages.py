@@ -72,6 +72,7 @@ def wait_for_api_count(kit, queue: str, ready: int) -> None:
 # ---------------------------------------------------------------- a retry that has not moved
 
 
+@pytest.mark.heavy(reason="it takes many seconds")
 @pytest.mark.slow
 @pytest.mark.also_on_rabbitmq("3.10", reason="each version counts in its own way")
 def test_an_expired_retry_that_has_not_moved_is_counted_everywhere(shop, monkeypatch):
@@ -135,6 +136,7 @@ def test_a_retry_that_has_expired_since_the_last_count_is_not_deleted(kit):
     assert refused.returncode == 1 and "en tránsito: 1" in refused.stdout
 
 
+@pytest.mark.heavy(reason="it takes many seconds")
 @pytest.mark.slow
 @pytest.mark.any_broker
 def test_a_queue_that_was_emptied_since_the_last_count_is_reset_without_force(shop):
@@ -145,6 +147,7 @@ def test_a_queue_that_was_emptied_since_the_last_count_is_reset_without_force(sh
     assert "mensajes: 0." in shop.call_ok(SETUP, "--reset", "--yes").stdout
 
 
+@pytest.mark.heavy(reason="it takes many seconds")
 @pytest.mark.slow
 @pytest.mark.any_broker
 def test_retries_that_wait_for_a_full_queue_get_no_advice_to_restart(shop):
@@ -222,6 +225,7 @@ def with_old_queue(shop):
     return shop
 
 
+@pytest.mark.heavy(reason="it takes many seconds")
 @pytest.mark.slow
 def test_a_bound_queue_outside_consumers_is_named_with_its_count(with_old_queue):
     shop = with_old_queue
@@ -305,6 +309,7 @@ def fail_in_another_service(kit) -> None:
     Subscriber("invoices", settings, limit=1).run("invoices_queue", fail)
 
 
+@pytest.mark.heavy(reason="it takes many seconds")
 @pytest.mark.slow
 def test_before_a_deletion_the_kit_counts_the_dead_letters_and_names_the_summary(shop):
     fail_in_another_service(shop)

@@ -105,6 +105,7 @@ def test_a_stop_says_so_if_a_reader_keeps_users_in_the_wal(offline, file):
     assert offline.report(SERVICE)["users"] == 1 and stored_users(offline) == {user_id}
 
 
+@pytest.mark.heavy("windows", reason="it takes seconds under Wine")
 def test_a_backup_that_is_restored_after_a_clean_stop_is_used(offline, file):
     backup, user_id = backup_with_one_user(offline, file)
     service = start_service(offline)
@@ -150,6 +151,7 @@ def copy_a_backup_over(file, backup):
     shutil.copy2(backup, file)
 
 
+@pytest.mark.heavy(reason="its cases take many seconds together")
 @pytest.mark.slow
 @pytest.mark.parametrize(
     "mistake",

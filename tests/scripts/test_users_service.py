@@ -195,6 +195,7 @@ def test_the_name_is_nombre_or_name_or_else_the_address(shared, fields, name):
     assert name_of(kit, register(port, fields | {"email": email})) == (name or email)
 
 
+@pytest.mark.heavy("windows", reason="it takes seconds under Wine")
 def test_spaces_around_an_address_are_neither_stored_nor_published(shared):
     kit, port = shared
     assert name_of(kit, register(port, {"email": " eva@eco.com "})) == "eva@eco.com"
@@ -390,6 +391,7 @@ users_service.cli.run(users_service.main)
 """
 
 
+@pytest.mark.heavy("windows", reason="it takes seconds under Wine")
 def test_clients_that_send_nothing_hold_up_neither_a_request_nor_the_stop(offline, tmp_path):
     script = tmp_path / "without_timeout.py"
     script.write_text(WITHOUT_TIMEOUT)
@@ -422,6 +424,7 @@ def test_an_address_that_is_registered_gets_409_and_stores_nothing(shared, spelt
     assert_printed(kit, f"petición rechazada (409): {answer['error']}")
 
 
+@pytest.mark.heavy("windows", reason="it takes seconds under Wine")
 def test_of_equal_requests_that_race_in_two_services_one_is_a_user_with_one_event(offline):
     ports = [start_service(offline).port for _ in range(2)]  # on one file
     with ThreadPoolExecutor(8) as pool:
@@ -448,6 +451,7 @@ def with_key(port: int, key: str, text: str = json.dumps(JUAN)) -> tuple[int, di
     return request(port, "POST", "/users", text, JSON | {"Idempotency-Key": key})
 
 
+@pytest.mark.heavy("windows", reason="it takes seconds under Wine")
 def test_requests_with_one_key_at_once_all_get_the_first_answer_also_after_a_kill(offline):
     services = start_service(offline), start_service(offline)  # on one file
     with ThreadPoolExecutor(8) as pool:

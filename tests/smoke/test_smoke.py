@@ -60,6 +60,7 @@ def test_a_healthy_broker_passes_each_step_and_keeps_nothing(team):
     assert connect["detail"] == f"RabbitMQ {version}"
 
 
+@pytest.mark.heavy(reason="it takes many seconds")
 @pytest.mark.parametrize("queue_type", ["quorum", "classic"])
 def test_an_empty_vhost_gets_a_line_for_each_step_and_stays_empty(kit, queue_type):
     before = definitions(kit)
@@ -89,6 +90,7 @@ def test_a_user_without_the_management_tag_is_told_to_get_it(user):
     assert "set_user_tags" in report.having("not_checked")[-1]["advice"]
 
 
+@pytest.mark.heavy(reason="it takes many seconds")
 def test_several_may_run_at_once(team):
     with ThreadPoolExecutor() as pool:
         assert [report.code for report in pool.map(smoke, [team] * 3)] == [0, 0, 0]
@@ -156,6 +158,7 @@ def test_a_user_who_may_not_list_the_nodes_is_told_what_was_not_checked(user):
     assert report.code == 0 and "monitoring" in nodes["detail"], report.printed
 
 
+@pytest.mark.heavy(reason="it takes many seconds")
 def test_a_user_who_may_not_create_its_names_could_not_test(user):
     limited = user(configure="^(team\\.|user_events|.*_queue)")
     report = smoke(limited)
@@ -164,6 +167,7 @@ def test_a_user_who_may_not_create_its_names_could_not_test(user):
     assert smoke(limited, "--prefix", "team.smoke").code == 0
 
 
+@pytest.mark.heavy(reason="its cases take many seconds together")
 @pytest.mark.parametrize(
     "permissions, step, words",
     [
@@ -198,6 +202,7 @@ def test_an_administrator_is_told_of_a_permission_that_only_the_real_exchange_la
 # ---------------------------------------------------------------- limits and policies
 
 
+@pytest.mark.heavy(reason="it takes many seconds")
 @pytest.mark.parametrize(
     "limit, value, step, words",
     [
@@ -231,6 +236,7 @@ def test_a_policy_that_deletes_the_test_message_is_named(team, policy):
     ]
 
 
+@pytest.mark.heavy(reason="its cases take many seconds together")
 @pytest.mark.parametrize("kind", ["policies", "operator-policies"])
 @pytest.mark.parametrize("key", ["message-ttl", "expires", "max-length", "delivery-limit"])
 @pytest.mark.windows(reason="teams check their broker from Windows")
@@ -274,6 +280,7 @@ def test_a_queue_on_which_no_consumer_could_start_is_named(team):
     assert "dead_letter_queue ya existe con" in report.failure("queues", "arguments")
 
 
+@pytest.mark.heavy(reason="it takes many seconds")
 @pytest.mark.slow
 @pytest.mark.windows(reason="teams check their broker from Windows")
 def test_a_stuck_consumer_is_a_warning(kit):

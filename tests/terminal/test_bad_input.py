@@ -330,6 +330,7 @@ def copy(tmp_path):
     return run
 
 
+@pytest.mark.heavy(reason="its cases take many seconds together")
 @pytest.mark.slow
 @pytest.mark.parametrize(
     "dotenv, words",
@@ -632,6 +633,7 @@ def test_ctrl_c_in_a_replay_exits_with_130_and_loses_no_dead_letter(kit):
     assert 3 <= kit.depth("email_queue") < 20
 
 
+@pytest.mark.heavy(reason="its cases take many seconds together")
 @pytest.mark.slow
 @pytest.mark.any_broker
 @pytest.mark.parametrize(
@@ -701,6 +703,7 @@ def behind_head(kit, script: str, *flags: str) -> int:
     return process.wait(60)
 
 
+@pytest.mark.heavy(reason="it takes many seconds")
 @pytest.mark.slow
 @pytest.mark.any_broker
 @pytest.mark.parametrize("level", "123")
@@ -711,6 +714,7 @@ def test_a_publisher_finishes_its_work_behind_a_closed_pipe(kit, level):
     kit.wait_for_depth("email_queue", 5)
 
 
+@pytest.mark.heavy(reason="its cases take many seconds together")
 @pytest.mark.slow
 @pytest.mark.any_broker
 @pytest.mark.parametrize(
@@ -730,6 +734,7 @@ def test_a_script_with_an_end_empties_its_queue_behind_a_closed_pipe(kit, script
     assert kit.messages(queue) == []
 
 
+@pytest.mark.heavy(reason="it takes many seconds")
 @pytest.mark.slow
 @pytest.mark.any_broker
 @pytest.mark.parametrize("script, flags", [(SETUP, ("--check",)), ("kit.py", ("smoke",))])
@@ -795,6 +800,7 @@ def test_a_consumer_exits_when_its_pipe_is_closed(kit):
 FULL = Path("/dev/full")
 
 
+@pytest.mark.heavy(reason="its cases take many seconds together")
 @pytest.mark.slow
 @pytest.mark.any_broker
 @pytest.mark.skipif(not FULL.exists(), reason="no /dev/full on this machine")

@@ -221,6 +221,7 @@ console.print_line("Mu\\xf1oz")
 """
 
 
+@pytest.mark.heavy("windows", reason="it takes seconds under Wine")
 @pytest.mark.parametrize("flags, how, encoding", [
     ([], "as-the-default", "cp850"),
     ([], "by-the-variable", "utf-8"),

@@ -348,6 +348,7 @@ def test_a_program_that_ends_without_closing_its_connection_has_not_died(wire):
     assert [program.gone for program in wire.snapshot().programs] == ["se desconectó"]
 
 
+@pytest.mark.heavy(reason="it takes many seconds")
 @pytest.mark.slow
 def test_no_script_of_the_kit_that_ends_normally_has_died(board):
     kit, user = board.kit, ("--nombre=Ana", "--email=ana@eco.com")

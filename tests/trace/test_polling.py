@@ -48,6 +48,7 @@ def test_without_the_management_api_only_queues_that_exist_are_assumed(kit, monk
         poller.join()
 
 
+@pytest.mark.heavy(reason="it takes many seconds")
 @pytest.mark.slow
 @pytest.mark.also_on_rabbitmq("3.10", reason="the broker decides what renews a queue")
 @pytest.mark.parametrize("kind", ["classic", "quorum"])
@@ -93,6 +94,7 @@ def test_an_old_listing_or_that_of_an_expiring_quorum_queue_gives_no_count(kit, 
     assert [counts.ready for counts in results] == [{"brief": 0}]
 
 
+@pytest.mark.heavy(reason="it takes many seconds")
 @pytest.mark.slow
 @pytest.mark.not_on_windows("it needs rabbitmqctl")
 def test_the_zeros_of_a_quorum_queue_that_does_not_answer_are_no_count(kit):

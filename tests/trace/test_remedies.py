@@ -135,6 +135,7 @@ def test_a_remedy_removes_the_harm_that_its_mistake_does(kit, rule, follows):
         assert program(kit, connection.channel(), follows) == follows
 
 
+@pytest.mark.heavy(reason="it takes many seconds")
 def test_the_remedies_for_a_restart_keep_the_message(own_kit):
     queues = {"remedy": (True, 2), "TRANSIENT": (True, 1), "NOT_DURABLE": (False, 2)}
     rules = {
