@@ -324,6 +324,7 @@ def test_ctrl_c_ends_what_the_board_started_and_lets_the_others_go_on(up):
     assert "Siguen conectados" not in board.process.text()
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the board")
 def test_a_killed_board_leaves_none_of_its_programs_behind(up):
     board = Board(up)
     board.page.do(do="start", consumer="loyalty")

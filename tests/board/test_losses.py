@@ -167,6 +167,7 @@ def test_a_queue_that_gets_a_message_after_the_board_has_read_it_is_kept(kit, mo
     assert kit.depth("email_queue") == 0
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the board's questions")
 @pytest.mark.any_broker
 def test_a_bare_yes_covers_only_what_every_open_question_has_named(beside):
     kit, board = beside
@@ -180,6 +181,7 @@ def test_a_bare_yes_covers_only_what_every_open_question_has_named(beside):
     assert kit.depth(QUEUE) == 0
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the board's questions")
 @pytest.mark.any_broker
 @pytest.mark.parametrize("place, queue", [("in_front", QUEUE), ("beside", DEAD_LETTER_QUEUE)])
 @pytest.mark.usefixtures("server")
@@ -192,6 +194,7 @@ def test_a_yes_does_not_cover_as_many_other_messages(request, place, queue):
     kit.wait_for_depth(queue, 2)
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the board's questions")
 @pytest.mark.any_broker
 def test_a_yes_does_not_cover_a_queue_that_was_emptied_and_filled_again(beside):
     kit, board = beside
@@ -222,6 +225,7 @@ def test_a_question_does_not_mark_a_waiting_message_as_redelivered(beside):
         assert not channel.basic_get(QUEUE, auto_ack=True)[0].redelivered
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the board's questions")
 @pytest.mark.any_broker
 def test_leaving_a_lesson_with_classic_queues_asks_about_a_message_of_others(beside):
     kit, board = beside
@@ -262,6 +266,7 @@ def test_a_stale_yes_to_publishing_does_not_cover_a_newer_neighbour(beside):
 # ---------------------------------------------------------------- the board's own messages
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the board's questions")
 def test_nothing_is_asked_about_own_retries_and_dead_letters_that_are_still_moving(in_front):
     kit, board = in_front
     board.page.reply(do="lesson", lesson="05-reintento.ini")
@@ -273,6 +278,7 @@ def test_nothing_is_asked_about_own_retries_and_dead_letters_that_are_still_movi
     assert kit.depth(DEAD_LETTER_QUEUE) == kit.depth(QUEUE) == 0
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the board's questions")
 @pytest.mark.any_broker
 def test_nothing_is_asked_about_own_events_that_a_consumer_held_when_the_lesson_ended(beside):
     kit, board = beside
@@ -283,6 +289,7 @@ def test_nothing_is_asked_about_own_events_that_a_consumer_held_when_the_lesson_
     assert kit.depth(QUEUE) == 0
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the board's questions")
 def test_among_more_own_events_than_the_trace_follows_only_one_of_others_is_asked_about(beside):
     kit, board = beside
     many = MAX_COPIES_PER_QUEUE + 100
@@ -294,6 +301,7 @@ def test_among_more_own_events_than_the_trace_follows_only_one_of_others_is_aske
     kit.wait_for_depth(QUEUE, many + 1)
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the board's questions")
 @pytest.mark.any_broker
 def test_an_event_from_a_terminal_is_asked_about_and_the_consumers_go_on(in_front):
     kit, board = in_front
@@ -304,6 +312,7 @@ def test_an_event_from_a_terminal_is_asked_about_and_the_consumers_go_on(in_fron
     assert (kit.depth(QUEUE), kit.consumers("email_queue")) == (2, 1)
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the board's questions")
 @pytest.mark.any_broker
 def test_a_kit_consumer_in_a_terminal_is_asked_about_only_if_it_could_not_go_on(in_front):
     kit, board = in_front

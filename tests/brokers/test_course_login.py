@@ -90,6 +90,7 @@ def test_the_courses_logins_are_listed_accounts_with_no_other_rights(teacher):
             page.request("PUT", path)
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the course's login")
 @pytest.mark.parametrize("tags", ["management", "management,kit"])
 def test_somebodys_account_called_user_keeps_its_password_and_its_connections(teacher, tags):
     node, password = teacher.node, "mine"
@@ -107,6 +108,7 @@ def test_somebodys_account_called_user_keeps_its_password_and_its_connections(te
     broker_up(teacher)
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the course's login")
 def test_somebodys_account_with_the_courses_password_stays_and_closes_the_class(teacher):
     node = teacher.node
     teacher.call_ok("kit.py", "classroom", "up", "--students", "1")
@@ -130,6 +132,7 @@ def test_somebodys_account_with_the_courses_password_stays_and_closes_the_class(
     teacher.call_ok("kit.py", "classroom", "down", "--yes")
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the course's login")
 def test_broker_up_adds_a_third_login_and_changes_no_account_of_somebody_else(teacher):
     node = teacher.node
     for password in "mistyped", 'ñ "$#\\':
@@ -150,6 +153,7 @@ def test_a_broker_that_is_not_the_kits_gets_no_account(kit, tmp_path, monkeypatc
     assert at(kit.node) == set()
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the course's login")
 def test_a_password_that_a_person_chose_ends_the_courses_login_and_the_kits_does_not(
     teacher, tmp_path, monkeypatch
 ):
@@ -179,6 +183,7 @@ def test_a_class_ends_the_courses_login_until_the_class_is_deleted(teacher):
     assert at(node) == EVERYWHERE
 
 
+@pytest.mark.heavy(reason="CI has quicker tests of the course's login")
 @pytest.mark.parametrize("steps", range(5))
 def test_a_classroom_up_that_ends_at_any_step_opens_no_port_to_the_courses_logins(
     teacher, monkeypatch, steps

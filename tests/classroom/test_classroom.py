@@ -288,6 +288,7 @@ def test_the_same_list_again_changes_nothing_and_a_new_name_is_added(teacher, st
     assert up(teacher).items() > students.items()
 
 
+@pytest.mark.heavy(reason="it takes many seconds")
 def test_a_class_that_lives_on_loses_the_policy_of_a_killed_deletion(teacher, students):
     api = teacher.node.management
     api.request("PUT", f"policies/ana-gil/{POLICY_NAME}", POLICY)
@@ -624,6 +625,7 @@ def test_a_name_of_the_class_that_somebody_else_has_by_now_is_not_touched(teache
     api.request("DELETE", "users/alumno-03")
 
 
+@pytest.mark.heavy(reason="it takes many seconds")
 def test_a_class_on_the_broker_of_the_school_leaves_it_as_it_was(teacher, school):
     made = up(school, "--students", "2")
     assert [*made] == ["alumno-01", "alumno-02"]

@@ -89,6 +89,7 @@ def type_in_terminal(command: str) -> None:
     assert shell.failure_of(shlex.split(command), TIMEOUT_S) is None
 
 
+@pytest.mark.heavy(reason="CI has quicker classes on docker compose")
 def test_a_class_on_docker_compose_leaves_guest_on_this_computer(docker):
     students = up(docker, "--students", "2", timeout=TIMEOUT_S)
     assert course_login_at("127.0.0.1") == course_login_at(ROOM) == set()
@@ -119,6 +120,7 @@ def test_a_class_on_docker_compose_leaves_guest_on_this_computer(docker):
     assert course_login_at("127.0.0.1") == EVERYWHERE
 
 
+@pytest.mark.heavy(reason="CI has quicker classes on docker compose")
 def test_a_container_started_by_hand_gets_the_class_and_show_says_when_it_is_closed(docker):
     type_in_terminal("docker compose up -d --wait")
     students = up(docker, "--students", "1", timeout=TIMEOUT_S)
@@ -186,6 +188,7 @@ def test_a_container_whose_ports_a_person_has_opened_keeps_them_and_loses_the_kn
     assert not can_connect(ROOM, compose.MANAGEMENT_PORT)
 
 
+@pytest.mark.heavy(reason="CI has quicker classes on docker compose")
 def test_one_volume_has_the_courses_login_only_without_the_file_of_the_class(docker, tmp_path):
     """No class is created here: the file alone must be enough, even if rabbitmqctl fails."""
     (tmp_path / "failing.sh").write_text(FAILING_ONCE)
