@@ -282,10 +282,12 @@ def test_a_zip_whose_extracted_script_has_changed_keeps_its_row(rows_of):
     assert counts_of(rows_of(files | scripts("ana/", [SETUP]))) == {"ana": 7, "ana.zip": 7}
 
 
-def test_a_zip_that_is_extracted_without_one_student_keeps_its_rows(rows_of):
+@pytest.mark.parametrize("file", ["eva/informe.pdf", "eva.pdf", "eva.rar", "eva.zip"])
+def test_a_zip_that_is_extracted_without_one_student_keeps_its_rows(rows_of, file):
     files = scripts("ana/") | scripts("leo/")
     extracted = {f"c/{name}": content for name, content in files.items()}
-    assert "c.zip/eva" in rows_of(extracted | {"c.zip": zipped(files | {"eva/informe.pdf": ""})})
+    rows = rows_of(extracted | {"c.zip": zipped(files | {file: ""})})
+    assert f"c.zip/{file.partition('/')[0]}" in rows
 
 
 def test_a_zip_with_a_classmates_scripts_keeps_its_row(rows_of):

@@ -15,7 +15,6 @@ from tools.judge.checklist.download import Entry, list_resembled_scripts
 from tools.judge.checklist.originals import ORIGINALS, SOLUTION, is_copy
 from tools.judge.checklist.projects import SCRIPTS, Project, Script, name_scripts
 from tools.judge.gradebook import jobs
-from tools.judge.hand_in.known_problems import NOT_PROGRAMS
 from tools.judge.hand_in.launches import has_kit
 from tools.lessons.spelling import normalize
 
@@ -61,7 +60,7 @@ def _divide(folder: Entry) -> Iterator[Project]:
         is_part = 0 < len(names) < len(loose) and not names & loose  # such as scripts/
         if _repeats_most_scripts(entry):
             yield from _divide(entry)
-        elif is_part or not (entry.is_folder or entry.problem or _is_document(entry)):
+        elif is_part or not (entry.is_folder or entry.problem or entry.is_document):
             rest.append(entry)
         else:
             yield describe(entry, entry.entries if entry.is_folder else [entry])
@@ -155,10 +154,6 @@ def _list_scripts(entry: Entry) -> set[str]:
 
 def _list_loose_scripts(folder: Entry) -> set[str]:
     return {*map(_script_of, folder.entries)} - {""}
-
-
-def _is_document(file: Entry) -> bool:
-    return any(file.name.suffix.lower() in suffixes for suffixes in NOT_PROGRAMS)
 
 
 def _spanish_order(name: str) -> list[str]:

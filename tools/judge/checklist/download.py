@@ -17,7 +17,7 @@ from terminal.config import ROOT
 from tools.judge.checklist.projects import SCRIPTS
 from tools.judge.gradebook import jobs
 from tools.judge.hand_in import launches
-from tools.judge.hand_in.known_problems import ARCHIVE_SUFFIXES
+from tools.judge.hand_in.known_problems import ARCHIVE_SUFFIXES, NOT_PROGRAMS
 
 # For all the ZIP files of one command. Each run later gets only what fits one hand-in.
 MAX_UNPACKED_FILES = 80_000
@@ -51,6 +51,10 @@ class Entry:
     @property
     def is_zip(self) -> bool:
         return self.is_folder and self.path == self.base
+
+    @property
+    def is_document(self) -> bool:
+        return any(self.name.suffix.lower() in suffixes for suffixes in NOT_PROGRAMS)
 
 
 def list_resembled_scripts(file: PurePath) -> list[str]:
@@ -126,7 +130,10 @@ class _Reader:
         self._bytes_left -= size
 
     def _is_extracted_beside(self, archive: Entry) -> bool:
-        """Return whether its folders and its code stand beside it. They then remember its name."""
+        """Return whether its code stands beside it, and all that could be a student's row.
+
+        The code then remembers its name.
+        """
         files = [*archive.walk()]
         code = [
             file for file in files if list_resembled_scripts(file.name) or file.name.suffix == ".py"
@@ -134,8 +141,11 @@ class _Reader:
         for target in (archive.name.parent, archive.name.with_suffix("")) if code else ():
             places = {file: target / file.name.relative_to(archive.name) for file in files}
             beside = [self._by_name.get(places[file]) for file in code]
-            has_folders = all(place.parent in self._by_name for place in places.values())
-            if has_folders and beside[0] and all(map(_has_same_bytes, code, beside)):
+            has_rows = all(
+                (place if file.problem or file.is_document else place.parent) in self._by_name
+                for file, place in places.items()
+            )
+            if has_rows and beside[0] and all(map(_has_same_bytes, code, beside)):
                 beside[0].also_in.append(archive.name)
                 return True
         return False
