@@ -183,6 +183,8 @@ def test_name_columns_that_disagree_are_refused_in_any_order(tmp_path, header, r
         "José Mª Paz Rey;José;Martínez Gil",
         "Juan Sanz Rey;Juan;Sánchez Gil",
         "Pedro Sanz;Juan;Sánchez",
+        "Ana Gil;Ana;Gómez-Villa",  # the letters come from two words
+        "Ana Dante;Ana;de la Fuente",
         "Pedro Paz;Juan;Sin apellido",
     ],
 )

@@ -122,13 +122,13 @@ def _divide(name: str) -> list[list[str]]:
 def _is_abbreviation(one: list[str], other: list[str]) -> bool:
     """Return whether either has the other's initial, and later letters of it in their order.
 
-    «de la Fuente» may be «D.» or «Fte.».
+    They come from one word: «de la Fuente» may be «D.» or «Fte.», but «Gómez-Villa» is not «Gil».
     """
-    for pair in product(("".join(one), one[-1]), ("".join(other), other[-1])):
-        shorter, longer = sorted(pair, key=len)
-        letters = iter(longer)
-        if shorter[0] == longer[0] and all(letter in letters for letter in shorter):
-            return True
+    for short, full in (one, other), (other, one):
+        for letters, word in product(("".join(short), short[-1]), (full[0], full[-1])):
+            rest = iter(word)
+            if letters[0] == word[0] and all(letter in rest for letter in letters):
+                return True
     return False
 
 
