@@ -333,6 +333,14 @@ WRONG = {
         [(WAY_BACK, ""), ("delivery_mode=2, ", ""), (COPY + ACK, ACK + COPY)],
         "ack, durables, reintentos, DLQ",
     ),
+    "all copy each event for an audit, and loyalty drops its failures": Case(
+        [
+            before(CONSUME, "channel.queue_declare('audit')"),
+            before(FAILS, "channel.basic_publish('', 'audit', body)"),
+            (FAILS, '        if json.loads(body)["fails"] and queue != "loyalty_queue":'),
+        ],
+        "reintentos, DLQ",
+    ),
     "only the simulator's first event fails": Case(
         [("fails=True", "fails=not number")], "reintentos, DLQ", words=f"{SIMULATOR} publica un"
     ),

@@ -297,13 +297,18 @@ def _check_silence(consumer: Run, what: str, point: int) -> Finding:
 
 
 def _list_copies(consumer: Run, record: Record) -> list[Move]:
-    """Return its copies of events that fail, also those that lead nowhere."""
+    """Return its copies of events that fail, also those that lead nowhere.
+
+    A copy that goes where those of good events go, as for an audit, is no answer to a failure.
+    """
+    good = record.attempts_from(PUBLISHER, consumer)
+    usual = [move.queues for each in good for move in each.moves if move.copy]
     astray = [each for each in record.attempts_from(SIMULATOR, consumer) if not each.has_failed]
     return [
         move
         for each in record.attempts[consumer]
         for move in each.moves
-        if move.copy and (move.is_for_failure or each in astray)
+        if move.copy and (move.is_for_failure or (each in astray and move.queues not in usual))
     ]
 
 
