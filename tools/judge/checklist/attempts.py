@@ -41,6 +41,11 @@ class Move:
     declared: frozenset[str] = frozenset()  # the queues declared between the delivery and the copy
 
     @property
+    def address(self) -> tuple[str, str] | None:
+        """The exchange and the routing key of the copy."""
+        return (self.copy.message.exchange, self.copy.message.routing_key) if self.copy else None
+
+    @property
     def delay_s(self) -> float:
         return sum(self.waits.values())
 

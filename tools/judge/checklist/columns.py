@@ -302,13 +302,13 @@ def _list_copies(consumer: Run, record: Record) -> list[Move]:
     A copy that goes where those of good events go, as for an audit, is no answer to a failure.
     """
     good = record.attempts_from(PUBLISHER, consumer)
-    usual = [move.queues for each in good for move in each.moves if move.copy]
+    usual = {move.address for each in good for move in each.moves if move.copy}
     astray = [each for each in record.attempts_from(SIMULATOR, consumer) if not each.has_failed]
     return [
         move
         for each in record.attempts[consumer]
         for move in each.moves
-        if move.copy and (move.is_for_failure or (each in astray and move.queues not in usual))
+        if move.copy and (move.is_for_failure or (each in astray and move.address not in usual))
     ]
 
 
