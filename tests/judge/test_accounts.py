@@ -1,7 +1,9 @@
-"""The judge watches a program's database without disturbing the program."""
+"""The judge watches a program's database, and makes none of its commits fail."""
 
+import sqlite3
 import subprocess
 import sys
+from contextlib import closing
 
 import pytest
 
@@ -29,6 +31,18 @@ def test_no_commit_of_the_program_fails_because_the_judge_checks_the_size(tmp_pa
         while writer.poll() is None:
             accounts.check_size()
     assert (writer.returncode, len(accounts.read_final_totals())) == (0, COMMITS)
+
+
+def test_a_commit_waits_only_while_the_judge_holds_it(tmp_path):
+    accounts = PointsDatabaseReader(tmp_path)
+    with closing(sqlite3.connect(tmp_path / "state" / "loyalty.db", timeout=0)) as db:
+        db.execute("CREATE TABLE accounts (user_id PRIMARY KEY, points)")
+        with accounts.holding_commits(after=0, seconds=30):
+            db.execute("INSERT INTO accounts VALUES ('ana', 100)")
+            with pytest.raises(sqlite3.OperationalError, match="locked"):
+                db.commit()
+        db.commit()
+    assert accounts.read_final_totals() == {"ana": 100}
 
 
 @pytest.mark.parametrize("suffix", ["", "-wal", "-journal"])

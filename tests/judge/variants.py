@@ -6,6 +6,8 @@ from tests.support.student_programs import Changes, changed, solution
 ACK = "    channel.basic_ack(method.delivery_tag)\n"
 OPEN = "channel = pika.Connection(pika.URLParameters(URL)).channel()\n"
 COMMITTED = "    db.commit()\n"
+# A commit then takes no time, as in a folder in memory.
+INSTANT_COMMITS = "arrived = []", 'db.execute("PRAGMA synchronous = OFF")\narrived = []'
 EFFECT_ONCE = """    event = json.loads(body)
     user = event["data"]
     with db:  # one transaction: the effect, and the note that it is done
@@ -41,7 +43,7 @@ DOES_NOT_WAIT = (
 
 # name: (challenge, the rule it breaks, changes of the solution)
 WRONG: dict[str, tuple[int, str, Changes]] = {
-    "ack before commit": (1, "lost", ((COMMITTED + ACK, ACK + COMMITTED),)),
+    "ack before commit": (1, "lost", ((COMMITTED + ACK, ACK + COMMITTED), INSTANT_COMMITS)),
     "auto_ack": (
         1,
         "lost",
@@ -97,6 +99,11 @@ WRONG: dict[str, tuple[int, str, Changes]] = {
         ),
     ),
     "dedup by user": (2, "lost", (('(event["id"],)', '(event["data"]["user_id"],)'),)),
+    "commits its note before the effect": (
+        2,
+        "lost",
+        ((".rowcount:\n", ".rowcount:\n            db.commit()\n"),),
+    ),
     "skips what is redelivered": (
         2,
         "doubled",

@@ -16,6 +16,7 @@ SERVICE_FAILURE_S = 2.5  # how long the service fails for an event, from its fir
 KILL_COUNT = 8  # several are needed, because each may miss a window of a few milliseconds
 BURST_SIZE = 8  # how many events are waiting when the program restarts
 ACK_TIMEOUT_S = 5
+HELD_COMMIT_S = 0.5  # well below the time that retos/README.md asks programs to wait for a lock
 PUBLISHER_TIMEOUT_S = 20  # without a new claim
 CHECK_INTERVAL_S = 0.4
 
@@ -154,6 +155,20 @@ def kill_at_delivery_or_ack(harness: Harness, kind: str) -> None:
     )
 
 
+def kill_before_commit(harness: Harness) -> None:
+    """Hold the program's commit back, and kill it there, so that an early ack loses its event.
+
+    A kill at the ack comes too late where a commit is fast, as in a folder in memory.
+    """
+    assert isinstance(harness.effects, PointsDatabaseReader)
+    with harness.effects.holding_commits(after=0, seconds=ACK_TIMEOUT_S):
+        harness.publish(harness.new_event())
+        harness.sleep_while_polling(HELD_COMMIT_S, "retiene el próximo commit")
+        harness.kill_program()
+        harness.program.kill_and_wait()
+    harness.print_progress(f"proceso {harness.program.number} matado con un commit retenido")
+
+
 def kill_at_commit(harness: Harness) -> None:
     """Kill the program right after a commit, so that a second transaction would be lost."""
     harness.poll_program()
@@ -162,8 +177,10 @@ def kill_at_commit(harness: Harness) -> None:
     harness.program.kill_and_wait()
     harness.start_program()
     assert isinstance(harness.effects, PointsDatabaseReader)
-    harness.effects.wait_for_commits(harness.rng.randrange(1, BURST_SIZE), _ack_timeout_s(harness))
-    harness.kill_program()
+    commits = harness.rng.randrange(1, BURST_SIZE)
+    with harness.effects.holding_commits(after=commits, seconds=_ack_timeout_s(harness)):
+        harness.kill_program()
+        harness.program.kill_and_wait()
     harness.print_progress(f"proceso {harness.program.number} matado justo tras un commit")
 
 
@@ -285,6 +302,7 @@ def _are_all_events_processed(harness: Harness) -> bool:
 
 def run_early_ack_challenge(harness: Harness) -> None:
     start_and_warm_up_program(harness)
+    kill_before_commit(harness)
     for kind in ("ack", "deliver", "ack", "ack", "deliver", "ack", "ack", "ack"):
         kill_at_delivery_or_ack(harness, kind)
     harness.restart_program()
@@ -333,6 +351,8 @@ def run_broker_restart_challenge(harness: Harness) -> None:
 
 def run_all_faults_challenge(harness: Harness) -> None:
     start_and_warm_up_program(harness)
+    kill_before_commit(harness)
+    harness.restart_program()
     failing_since = harness.now
     fail_service_for_some_events(harness, 2 * SERVICE_FAILURE_S, build_poison_messages(harness))
     # On a slow machine, publishing takes so long that those failures are almost over.

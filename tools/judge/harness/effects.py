@@ -4,15 +4,15 @@ import os
 import re
 import shutil
 import sqlite3
+import time
 from collections import Counter
 from collections.abc import Collection, Iterator
-from contextlib import closing, suppress
+from contextlib import ExitStack, closing, contextmanager, suppress
 from pathlib import Path
 from typing import Protocol
 
 from ecomarket.state.sqlite_uri import sqlite_uri
 from tools.judge.harness.history import ScenarioEvent
-from tools.system.wait import wait_until
 
 MAX_FILE_MB = 10
 MAX_DATABASE_MB = 100
@@ -85,20 +85,18 @@ class PointsDatabaseReader:
         accounts = _read_points_by_user(self._copy / self._path.name, "rw")
         return self.totals if accounts is None else accounts
 
-    def wait_for_commits(self, count: int, seconds: float) -> None:
-        """Return right after `count` more commits, whatever they wrote."""
-        versions: set[int] = set()  # the one at the start, and one more for each commit
-        with (
-            suppress(sqlite3.Error),
-            closing(sqlite3.connect(sqlite_uri(self._path, "mode=ro"), uri=True, timeout=0)) as db,
-        ):
+    @contextmanager
+    def holding_commits(self, after: int, seconds: float) -> Iterator[None]:
+        """Wait for `after` more commits, whatever they write, and hold the next one back.
 
-            def has_committed() -> bool:
-                with suppress(sqlite3.OperationalError):  # the database is locked during a commit
-                    versions.add(db.execute("PRAGMA data_version").fetchone()[0])
-                return len(versions) > count
-
-            wait_until(has_committed, seconds, COMMIT_POLL_S)
+        A commit has to wait for the judge's read lock, except in WAL mode.
+        """
+        uri = sqlite_uri(self._path, "mode=ro")
+        with ExitStack() as stack:
+            with suppress(sqlite3.Error):  # The program may have no database.
+                db = sqlite3.connect(uri, uri=True, timeout=0, autocommit=False)
+                _lock_after_commits(stack.enter_context(closing(db)), after, seconds)
+            yield
 
     def _journal_megabytes(self) -> float:
         """Return the total size of the database's journals.
@@ -155,6 +153,22 @@ class EffectsFileReader:
         with suppress(OSError), self._path.open("rb") as file:
             return file.read(MAX_FILE_MB * 1_000_000)
         return b""
+
+
+def _lock_after_commits(db: sqlite3.Connection, count: int, seconds: float) -> None:
+    """Release a read lock and take it again, until `count` commits have passed."""
+    versions: set[int] = set()  # the one at the start, and one more for each commit
+    deadline = time.monotonic() + seconds
+    while time.monotonic() < deadline:
+        db.rollback()
+        try:
+            versions.add(db.execute("PRAGMA data_version").fetchone()[0])
+        except sqlite3.OperationalError as error:
+            if error.sqlite_errorcode == sqlite3.SQLITE_BUSY:
+                continue  # A commit is under way, and the next may follow within microseconds.
+        if len(versions) > count:
+            return
+        time.sleep(COMMIT_POLL_S)
 
 
 def _count_lines_by_event(content: bytes) -> Counter[str]:
