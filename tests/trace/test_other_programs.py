@@ -331,6 +331,17 @@ def test_a_full_queue_has_refused_the_later_of_two_messages_that_were_sent_toget
     assert [step.message for step in wire.steps if step.state == LOST] == ["second"]
 
 
+def test_a_burst_that_the_broker_has_counted_already_is_not_added_to_its_count():
+    wire = WrittenWire(Topology([BrokerQueue("q", {}, "classic")]))
+    program = wire.connect("amqplib")
+    sent_at = wire.at
+    wire.count(q=500)
+    for number in range(500):
+        message = Message(str(number), "", "q", {}, b"Hola")
+        wire.tracker.handle(Published(sent_at, program, 1, message, True, 0), wire.at)
+    assert [queue.ready for queue in wire.snapshot().queues] == [500]
+
+
 def test_a_waiting_message_is_promised_to_no_consumer(wire):
     wire.consume("amqplib", "q")
     wire.count(consumers={"q": 1, "other": 1})  # That of "other" does not pass the board.

@@ -85,6 +85,7 @@ class BrokerReconciler:
         for queue, ready in counts.ready.items():
             if topology.is_stream(queue):  # The count of a stream lags.
                 self._state.ready[queue] = max(ready, len(self._copies.ready_in_queue(queue)))
+        self._state.last_count = self._state.ready.copy()
 
     def handle_topology(self, topology: Topology, at: float) -> None:
         """Store the new topology, and remove the copies whose queue no longer exists."""

@@ -80,7 +80,8 @@ class TrackerState:
         # A publish or a delivery from before that has come since, and may be in `ready` twice.
         self.has_overtaken_count = False
         # By queue:
-        self.ready = Counter[str]()  # The broker's last count, adjusted by the events since then.
+        self.last_count = Counter[str]()  # The ready messages that the broker last counted.
+        self.ready = Counter[str]()  # That count, adjusted by the events since then.
         # How many messages the counts lack while a copy awaits one. `ready` forgets that, because
         # each count replaces it. It is negative after a count that had more than expected.
         self.shortfalls = Counter[str]()
@@ -290,7 +291,7 @@ class TrackerState:
         queues = self.rows.build(
             self.topology,
             programs,
-            self.ready,
+            self._displayed_ready_counts(),
             self._unacked_counts(),
             self.restart_counts,
             risk_list.queues_with_losses(self.processes.all(), at),
@@ -340,6 +341,10 @@ class TrackerState:
             self._last_untracked.append(untracked)
             self._last_snapshot = snapshot
             self._on_entry(replace(snapshot, n=next(self._entry_numbers), at=at))
+
+    def _displayed_ready_counts(self) -> Counter[str]:
+        """Return `ready`, but no more than the broker's count if that may include the arrivals."""
+        return self.ready & self.last_count if self.has_overtaken_count else self.ready
 
     def _crowded_queues(self) -> tuple[str, ...]:
         """Return the queues that are full and have untracked messages, or may have lost some.
