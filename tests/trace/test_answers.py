@@ -206,6 +206,27 @@ def test_a_lower_delivery_limit_by_policy_counts_before_the_argument(board, chan
     board.kit.wait_for_depth("dead_letter_queue", 1)
 
 
+@pytest.mark.heavy(reason="CI has other tests of full queues and of policies")
+@pytest.mark.parametrize(
+    "kind, overflow, lost, kept",
+    [
+        ("quorum", "drop-head", "first", b"second"),
+        ("quorum", "reject-publish-dlx", "first", b"second"),
+        ("classic", "drop-head", "second", b"first"),
+    ],
+)
+def test_only_a_quorum_queue_prefers_the_overflow_of_its_policy(
+    board, channel, kind, overflow, lost, kept
+):
+    set_policy(board.kit, "^q$", max_length=1, overflow=overflow)
+    declare(board, channel, queue_type=kind, overflow="reject-publish")
+    send(channel, "first")
+    send(channel, "second")
+    wait_until(lambda: {GONE, LOST} & {*states(board, lost)}, f"{lost} to leave")
+    assert states(board, kept.decode())[-1] == QUEUED
+    assert channel.basic_get("q")[2] == kept
+
+
 def test_after_its_ack_a_message_is_still_in_its_stream(board, channel):
     declare(board, channel, queue_type="stream")
     send(channel, "stays")

@@ -165,7 +165,8 @@ def _parse_queue(queue: dict[str, Any], policies: Policies, overdue: int = 0) ->
     """Return a queue whose arguments include the settings of its policy.
 
     A policy key is the name of an argument without "x-". If both set a number, the lower one
-    applies (docs/facts.md, broker 29). A negative number means that there is no limit."""
+    applies, and a quorum queue takes the policy's overflow (docs/facts.md, broker 29). A negative
+    number means that there is no limit."""
     named = policies.get(queue.get("policy") or "", {})
     effective = queue.get(EFFECTIVE_POLICY) or {}
     if named and not queue.get("operator_policy"):
@@ -173,7 +174,7 @@ def _parse_queue(queue: dict[str, Any], policies: Policies, overdue: int = 0) ->
     arguments = dict(queue["arguments"])
     for key, value in (*named.items(), *effective.items()):
         declared = arguments.setdefault(f"x-{key}", value)
-        if (
+        if (key == "overflow" and queue.get("type") == "quorum") or (
             isinstance(declared, int)
             and isinstance(value, int)
             and (0 <= value < declared or declared < 0)

@@ -62,7 +62,10 @@ class BrokerQueue:
     @property
     def rejects_when_full(self) -> bool:
         """Whether the full queue rejects new messages, instead of dropping the oldest ones."""
-        return str(self.arguments.get("x-overflow")).startswith("reject-publish")
+        overflow = self.arguments.get("x-overflow")
+        if overflow == "reject-publish-dlx":
+            return self.kind != "quorum"  # docs/facts.md, broker 29
+        return overflow == "reject-publish"
 
     @property
     def delivery_limit(self) -> int | None:
