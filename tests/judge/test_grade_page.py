@@ -77,6 +77,7 @@ def test_a_broken_rule_leaves_a_page_of_its_first_event_and_a_valid_program_none
         "efecto",
     ]
     assert "Efecto: la cuenta tiene 200 puntos." in life.inner_text()
+    assert "confirmados" in page.locator(".publisher").inner_text()
     assert page.locator("main b, main img, #life img, #life b").count() == 0
 
     result = graded(solution(2))

@@ -11,14 +11,14 @@ from math import inf
 
 from common import exchange
 from tools.judge.harness.harness import Harness
-from tools.judge.harness.history import VHOST, BindingChanged
+from tools.judge.harness.history import JUDGE_CONNECTION, VHOST, BindingChanged
 from tools.judge.vhost.sandbox import QUEUE, PrivateVhost
 from tools.trace.log.entries import LogEntry
 from tools.trace.polls.listing import fetch_topology
 from tools.trace.polls.polling import QueueCounts
 from tools.trace.tracker import MessageTracker
 from tools.trace.vhost.topology import Binding, BrokerQueue, Topology, build_assumed_topology
-from tools.wire.events import ConnectionClosed, Delivered, Published, WireEvent
+from tools.wire.events import Confirmed, ConnectionClosed, Delivered, Published, WireEvent
 
 SNAPSHOT_INTERVAL_S = 0.1
 
@@ -52,6 +52,11 @@ def _replay_wire_events(
         if isinstance(wire_event, BindingChanged):
             tracker.handle_topology(bound if wire_event.is_bound else unbound, wire_event.at)
         tracker.handle(wire_event)
+        if isinstance(wire_event, Published) and wire_event.connection == JUDGE_CONNECTION:
+            # The judge waits for each confirm. That goes into its totals, and needs no step.
+            channel, tags = wire_event.channel, (wire_event.delivery_tag,)
+            confirm = Confirmed(wire_event.at, JUDGE_CONNECTION, channel, tags, True)
+            tracker.state.publishes.on_confirmed(confirm)
         if wire_event.at > shown_at + SNAPSHOT_INTERVAL_S:
             shown_at = wire_event.at
             tracker.state.emit_snapshot(wire_event.at)
