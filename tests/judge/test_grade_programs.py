@@ -23,6 +23,7 @@ from tests.support.checklist import with_heavy_marks
 from tests.support.grading import judged, judged_file
 from tests.support.paths import ROOT
 from tests.support.student_programs import NUMBERS, changed, solution, starter
+from tools.judge.challenges import scenarios
 from tools.judge.harness.harness import Harness
 from tools.judge.harness.program import ProgramUnderTest
 from tools.judge.harness.recorder import HistoryRecorder
@@ -89,6 +90,35 @@ def test_a_wrong_program_is_caught_with_the_right_rule(name, seed, mortal_node, 
     result = judged(mortal_node, changed(solution(number), changes), number, tmp_path, seed)
     assert result.verdict == "invalid", result
     assert rule in result.broken, result
+
+
+@pytest.mark.heavy(reason="CI has quicker tests of the judge")
+@pytest.mark.any_broker
+def test_a_program_that_does_not_wait_for_a_held_commit_is_asked_about_its_timeout(
+    mortal_node, tmp_path
+):
+    mortal_node.start()
+    # It waits long enough for the judge's other reads.
+    impatient = changed(solution(1), (('"loyalty.db"))', '"loyalty.db"), timeout=0.05)'),))
+    result = judged(mortal_node, impatient, 1, tmp_path)
+    assert "ended" in result.broken and "tiempo de espera" in result.hint, result
+
+
+@pytest.mark.heavy(reason="it judges a solution again, with little time")
+@pytest.mark.any_broker
+def test_a_right_program_is_not_failed_when_the_time_runs_out_before_the_broker_is_killed(
+    mortal_node, tmp_path, monkeypatch
+):
+    def use_up_the_time(harness):
+        harness.kill_program()
+        harness.time_limit_s = 0
+
+    monkeypatch.setattr(scenarios, "kill_at_commit", use_up_the_time)
+    monkeypatch.setattr("tests.support.grading.MAX_REPETITIONS", 0)
+    mortal_node.start()
+    slow_start = changed(solution(7), (("import pika\n", "import pika\ntime.sleep(1)\n"),))
+    result = judged(mortal_node, slow_start, 7, tmp_path)
+    assert (result.verdict, result.cause) == ("unknown", "timeout"), result
 
 
 @pytest.mark.heavy(reason="it judges one of the wrong programs again")

@@ -33,7 +33,7 @@ from tools.judge.vhost.sandbox import QUEUE, DisposableBroker, PrivateVhost, Sha
 
 SLOW_MACHINE_FACTOR = 3  # above this slowdown, a publisher that has begun is not called inactive
 SLOW_EVENT_S = 0.25  # above this time for each event, a timeout is blamed on the program
-HINTS_WITH_OUTPUT = ("ended", "ended: broker", "ended: poison", "answers: died")
+HINTS_WITH_OUTPUT = ("ended", "ended: broker", "ended: held", "ended: poison", "answers: died")
 TOO_BUSY = "no dio tiempo: este equipo está muy ocupado; califica otra vez"
 NEEDS_OWN_BROKER = (
     "este reto mata al broker, y el de la clase es de todos: para calificarlo, instala RabbitMQ en"

@@ -34,6 +34,8 @@ RULES = {
 HINTS = {
     "ended": "Un programa que termina no consume. ¿Qué no esperaba que pasara?",
     "ended: broker": "El broker se fue y va a volver. ¿Qué hace tu programa mientras tanto?",
+    "ended: held": "El juez estaba leyendo loyalty.db, y un commit tenía que esperar. ¿Abre tu"
+    " programa ese archivo con un tiempo de espera de 2 s o más?",
     "ended: poison": "El último mensaje no era como los demás. ¿Quién debe caer por él?",
     "queue": f"Los eventos se publican también cuando tu programa no está: para eso está {QUEUE},"
     " que es durable y no es solo suya.",
@@ -122,6 +124,9 @@ def _check_consumer(history: RunHistory) -> Iterator[Violation]:
 
 def _choose_exit_hint(history: RunHistory) -> str:
     """Return the key of the hint for a program that exited."""
+    last = [entry for entry in history.journal if entry.kind in ("started", "held")][-1:]
+    if history.exit_code and last and last[0].kind == "held":
+        return "ended: held"
     last = [entry for entry in history.journal if entry.kind in ("delivered", "broker")][-1:]
     if last and last[0].event in {event.id for event in history.poison}:
         return "ended: poison"

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
+from contextlib import AbstractContextManager, suppress
 from dataclasses import dataclass
 
 from common import exchange
@@ -160,8 +160,7 @@ def kill_before_commit(harness: Harness) -> None:
 
     A kill at the ack comes too late where a commit is fast, as in a folder in memory.
     """
-    assert isinstance(harness.effects, PointsDatabaseReader)
-    with harness.effects.holding_commits(after=0, seconds=ACK_TIMEOUT_S):
+    with _holding_commits(harness, after=0):
         harness.publish(harness.new_event())
         harness.sleep_while_polling(HELD_COMMIT_S, "retiene el próximo commit")
         harness.kill_program()
@@ -176,9 +175,7 @@ def kill_at_commit(harness: Harness) -> None:
     harness.publish(*(harness.new_event() for _ in range(BURST_SIZE)))
     harness.program.kill_and_wait()
     harness.start_program()
-    assert isinstance(harness.effects, PointsDatabaseReader)
-    commits = harness.rng.randrange(1, BURST_SIZE)
-    with harness.effects.holding_commits(after=commits, seconds=_ack_timeout_s(harness)):
+    with _holding_commits(harness, after=harness.rng.randrange(1, BURST_SIZE)):
         harness.kill_program()
         harness.program.kill_and_wait()
     harness.print_progress(f"proceso {harness.program.number} matado justo tras un commit")
@@ -239,6 +236,8 @@ def kill_during_service_call(harness: Harness) -> None:
 
 def restart_broker(harness: Harness, kill: bool) -> None:
     """Restart the broker with events in flight, and publish more afterwards."""
+    if harness.now > harness.time_limit_s:
+        return  # The judge no longer waits for the program, which may still be connecting.
     harness.publish(*(harness.new_event() for _ in range(10)))
     harness.print_progress(
         "el broker muere (SIGKILL) y vuelve" if kill else "el broker se para y vuelve"
@@ -267,6 +266,12 @@ def build_poison_messages(harness: Harness) -> tuple[ScenarioEvent, ...]:
         ScenarioEvent(f"veneno {number}", "", body, 0)
         for number, body in enumerate(bodies, start=1)
     )
+
+
+def _holding_commits(harness: Harness, after: int) -> AbstractContextManager[None]:
+    assert isinstance(harness.effects, PointsDatabaseReader)
+    harness.record("held", "el juez hace esperar a los commits")
+    return harness.effects.holding_commits(after, _ack_timeout_s(harness))
 
 
 def _ack_timeout_s(harness: Harness) -> float:

@@ -18,6 +18,7 @@ MAX_FILE_MB = 10
 MAX_DATABASE_MB = 100
 MAX_LINES_COUNTED = 10  # for one event
 COMMIT_POLL_S = 0.0003
+NEXT_COMMIT_TIMEOUT_S = 1
 UUID = re.compile(rb"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 NO_EVENT = "?"  # stands for the id of an event in a line that has none
 
@@ -156,16 +157,23 @@ class EffectsFileReader:
 
 
 def _lock_after_commits(db: sqlite3.Connection, count: int, seconds: float) -> None:
-    """Release a read lock and take it again, until `count` commits have passed."""
+    """Release a read lock and take it again, until `count` commits have passed or they cease.
+
+    Commits that follow each other too closely are seen as one.
+    """
     versions: set[int] = set()  # the one at the start, and one more for each commit
     deadline = time.monotonic() + seconds
     while time.monotonic() < deadline:
         db.rollback()
         try:
-            versions.add(db.execute("PRAGMA data_version").fetchone()[0])
+            [version] = db.execute("PRAGMA data_version").fetchone()
         except sqlite3.OperationalError as error:
             if error.sqlite_errorcode == sqlite3.SQLITE_BUSY:
                 continue  # A commit is under way, and the next may follow within microseconds.
+        else:
+            if versions and version not in versions:
+                deadline = time.monotonic() + NEXT_COMMIT_TIMEOUT_S
+            versions.add(version)
         if len(versions) > count:
             return
         time.sleep(COMMIT_POLL_S)

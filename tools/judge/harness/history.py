@@ -39,7 +39,7 @@ class JournalEntry:
     """One thing that happened during a run. `text` is for the screen; code reads the other fields.
 
     `kind` is one of:
-        the judge's actions: published, started, killed, cut, broker, binding
+        the judge's actions: published, started, killed, held, cut, broker, binding
         the program's traffic: delivered, ack, nack, reject, copied, unroutable, emptied
         the program's other actions: effect, call, claim, ended
         the neighbour's traffic: neighbour
