@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 
 from tests.judge.variants import (
+    ACK,
     COUNTS_A_MULTIPLE_ACK_ONCE,
     HOSTILE,
     NEVER_ASKS,
@@ -102,6 +103,22 @@ def test_a_program_that_does_not_wait_for_a_held_commit_is_asked_about_its_timeo
     impatient = changed(solution(1), (('"loyalty.db"))', '"loyalty.db"), timeout=0.05)'),))
     result = judged(mortal_node, impatient, 1, tmp_path)
     assert "ended" in result.broken and "tiempo de espera" in result.hint, result
+
+
+@pytest.mark.heavy(reason="CI has quicker tests of the judge")
+@pytest.mark.any_broker
+def test_a_program_that_ends_after_the_first_events_is_not_asked_about_its_timeout(
+    mortal_node, tmp_path, monkeypatch
+):
+    monkeypatch.setattr(scenarios, "HELD_COMMIT_S", 30)
+    leaves = """    if db.execute("SELECT count(*) FROM accounts").fetchone() == (2,):
+        channel.close()
+        time.sleep(1)
+        raise SystemExit("No quedan eventos.")
+"""
+    mortal_node.start()
+    result = judged(mortal_node, changed(solution(1), ((ACK, ACK + leaves),)), 1, tmp_path)
+    assert "ended" in result.broken and "tiempo de espera" not in result.hint, result
 
 
 @pytest.mark.heavy(reason="it judges a solution again, with little time")

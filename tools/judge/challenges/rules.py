@@ -3,6 +3,7 @@
 import math
 from collections import Counter
 from collections.abc import Collection, Iterator
+from itertools import groupby
 
 from common import exchange
 from tools.judge.challenges.scenarios import Challenge
@@ -124,13 +125,22 @@ def _check_consumer(history: RunHistory) -> Iterator[Violation]:
 
 def _choose_exit_hint(history: RunHistory) -> str:
     """Return the key of the hint for a program that exited."""
-    last = [entry for entry in history.journal if entry.kind in ("started", "held")][-1:]
-    if history.exit_code and last and last[0].kind == "held":
+    if _has_ended_at_held_commit(history):
         return "ended: held"
     last = [entry for entry in history.journal if entry.kind in ("delivered", "broker")][-1:]
     if last and last[0].event in {event.id for event in history.poison}:
         return "ended: poison"
     return "ended: broker" if last and last[0].kind == "broker" else "ended"
+
+
+def _has_ended_at_held_commit(history: RunHistory) -> bool:
+    """Return whether the last process got an event while commits were held, and acked none."""
+    kinds = [
+        entry.kind
+        for entry in history.journal
+        if entry.kind in ("started", "held", "delivered", "ack")
+    ]
+    return [kind for kind, _ in groupby(kinds)][-2:] == ["held", "delivered"]
 
 
 def _check_duplicate_effects(history: RunHistory, points: dict[str, int]) -> Iterator[Violation]:

@@ -128,13 +128,14 @@ def _build_steps_from_journal(
         elif entry.kind == violation.rule == "ended":
             yield replace(last, at=max(at, last.at), word="termina", why=_as_sentence(entry.text))
     killed = [
-        entry.text
+        entry
         for entry in harness.history.journal
         if entry.kind == "killed"
         and -RECORDING_LAG_S < _to_wall_clock_time(harness, entry.at) - last.at < KILL_WINDOW_S
     ]
     if killed and last.state in LEAVING:
-        yield replace(last, state=FAILED, word="muere", why=_as_sentence(killed[0]))
+        last = replace(last, at=max(last.at, _to_wall_clock_time(harness, killed[0].at)))
+        yield replace(last, state=FAILED, word="muere", why=_as_sentence(killed[0].text))
     if violation.final_state:
         yield replace(last, state=LOST, why=_as_sentence(violation.final_state))
 
