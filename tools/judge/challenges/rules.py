@@ -35,8 +35,9 @@ RULES = {
 HINTS = {
     "ended": "Un programa que termina no consume. ¿Qué no esperaba que pasara?",
     "ended: broker": "El broker se fue y va a volver. ¿Qué hace tu programa mientras tanto?",
-    "ended: held": "El juez estaba leyendo loyalty.db, y un commit tenía que esperar. ¿Abre tu"
-    " programa ese archivo con un tiempo de espera de 2 s o más?",
+    "ended: held": "Terminó mientras el juez hacía esperar a los commits. Si su error dice"
+    " «locked», abre loyalty.db con un tiempo de espera de 2 s o más. Si no, ¿qué no esperaba que"
+    " pasara?",
     "ended: poison": "El último mensaje no era como los demás. ¿Quién debe caer por él?",
     "queue": f"Los eventos se publican también cuando tu programa no está: para eso está {QUEUE},"
     " que es durable y no es solo suya.",
