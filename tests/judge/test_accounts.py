@@ -1,4 +1,4 @@
-"""The judge watches a program's database, and makes none of its commits fail."""
+"""The judge watches a program's database, and delays a commit only on purpose."""
 
 import sqlite3
 import subprocess

@@ -18,7 +18,7 @@ MAX_FILE_MB = 10
 MAX_DATABASE_MB = 100
 MAX_LINES_COUNTED = 10  # for one event
 COMMIT_POLL_S = 0.0003
-NEXT_COMMIT_TIMEOUT_S = 1
+NEXT_COMMIT_TIMEOUT_S = 1  # after this pause, the program is taken to have no more commits to make
 UUID = re.compile(rb"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 NO_EVENT = "?"  # stands for the id of an event in a line that has none
 
