@@ -95,12 +95,14 @@ def test_a_wrong_program_is_caught_with_the_right_rule(name, seed, mortal_node, 
 
 @pytest.mark.heavy(reason="CI has quicker tests of the judge")
 @pytest.mark.any_broker
+@pytest.mark.parametrize("acks_first", [False, True])
 def test_a_program_that_does_not_wait_for_a_held_commit_is_asked_about_its_timeout(
-    mortal_node, tmp_path
+    acks_first, mortal_node, tmp_path
 ):
     mortal_node.start()
+    text = starter(1).read_text("utf-8") if acks_first else solution(1)
     # It waits long enough for the judge's other reads.
-    impatient = changed(solution(1), (('"loyalty.db"))', '"loyalty.db"), timeout=0.05)'),))
+    impatient = changed(text, (('"loyalty.db"))', '"loyalty.db"), timeout=0.05)'),))
     result = judged(mortal_node, impatient, 1, tmp_path)
     assert "ended" in result.broken and "tiempo de espera" in result.hint, result
 

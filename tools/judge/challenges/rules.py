@@ -3,7 +3,7 @@
 import math
 from collections import Counter
 from collections.abc import Collection, Iterator
-from itertools import takewhile
+from itertools import groupby
 
 from common import exchange
 from tools.judge.challenges.scenarios import Challenge
@@ -135,11 +135,9 @@ def _choose_exit_hint(history: RunHistory) -> str:
 
 
 def _has_ended_at_held_commit(history: RunHistory) -> bool:
-    """Return whether the last process had its commits held, and left an event without an ack."""
-    entries = list(takewhile(lambda entry: entry.kind != "started", reversed(history.journal)))
-    delivered = {entry.event for entry in entries if entry.kind == "delivered"}
-    acked = {entry.event for entry in entries if entry.kind == "ack"}
-    return any(entry.kind == "held" for entry in entries) and bool(delivered - acked)
+    """Return whether the last process got an event while its commits were held."""
+    kinds = (each.kind for each in history.journal if each.kind in ("started", "held", "delivered"))
+    return [kind for kind, _ in groupby(kinds)][-2:] == ["held", "delivered"]
 
 
 def _check_duplicate_effects(history: RunHistory, points: dict[str, int]) -> Iterator[Violation]:
