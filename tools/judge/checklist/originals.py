@@ -9,7 +9,7 @@ from tools.judge.gradebook import jobs
 
 SOLUTION = ROOT / jobs.SOLVED_PROJECT
 ORIGINALS = {"del kit": ROOT, "de la solución": SOLUTION}
-# The hash_source() of the seven scripts in the earlier releases
+# The hash_source() of the seven scripts in the releases up to 14.0
 RELEASED_DIGESTS = {
     ROOT: """
     03242437ad39862f 044adbd60b92b6d3 067e02ce2b73176b 07ec54f6c7a971a7 0af92e0c87807d0c
@@ -35,6 +35,19 @@ RELEASED_DIGESTS = {
     e8c1f72f504ed9f6 ea44ca95a95abfa3
     """,
 }
+# The same for each later release. tests/released/record.py writes this.
+DIGESTS_BY_RELEASE: dict[str, dict[Path, str]] = {
+    "15.0": {
+        ROOT: """
+        94875839fcc5b11f 21223f724cc0690f dfd0bb4ef5af7f60 f716ea0bec124730
+        e56cff614732ce70 d156bcaf0f5422cf a71732c7ab379512
+        """,
+        SOLUTION: """
+        9414b3df64e24dfe 5a51e86f89966b4e ea44ca95a95abfa3 e8c1f72f504ed9f6
+        ac6bf3bd701ac9fe 2678352df6d12200 70a588add3fd9281
+        """,
+    },
+}
 
 
 def is_copy(file: Path, originals: Path) -> bool:
@@ -45,4 +58,6 @@ def is_copy(file: Path, originals: Path) -> bool:
 @cache
 def _list_digests(originals: Path) -> set[str]:
     files = filter(Path.is_file, (originals / name for name in SCRIPTS))
-    return {*map(jobs.hash_source, files), *RELEASED_DIGESTS[originals].split()}
+    releases = RELEASED_DIGESTS, *DIGESTS_BY_RELEASE.values()
+    released = (digest for release in releases for digest in release[originals].split())
+    return {*map(jobs.hash_source, files), *released}
