@@ -177,7 +177,8 @@ class ConnectionDecoder:
 
     def _emit_if_refused(self, close: Any, declaration: QueueDeclaration | None = None) -> None:
         if close.reply_code >= FIRST_ERROR_CODE:
-            reply = close.reply_code, field_as_text(close.reply_text), declaration
+            method = close.class_id << 16 | close.method_id
+            reply = close.reply_code, field_as_text(close.reply_text), declaration, method
             self._emitter.emit(RequestRefused, self._connection, self._name, self._library, *reply)
 
     def _identify_client(self, start_ok: Any) -> None:

@@ -66,6 +66,7 @@ class RequestRefused(WireEvent):
     code: int
     text: str
     declaration: QueueDeclaration | None = None  # Set if the refused request was a queue.declare.
+    method: int = field(default=0, compare=False)  # The request's INDEX in pika.spec, or 0.
 
 
 @dataclass(frozen=True)
