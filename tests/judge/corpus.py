@@ -76,6 +76,16 @@ NEW_CONNECTION = "    STATE['other'] = connect().channel()\n"
 CLOSE = "    STATE['other'].connection.close()\n"
 STANDING = before(CONSUME, "STATE['other'] = connect().channel()")
 CONFIRMING = before(CONSUME, "STATE['other'].confirm_delivery()")
+NO_ID = '"id": str(uuid.uuid4()), ', ""
+# Only setup_queues.py declares the retry queues, so without it a copy reaches none.
+ONLY_SETUP_DECLARES_RETRIES = (
+    "for wait_ms in WAITS_MS:",
+    "for wait_ms in WAITS_MS if __import__('sys').argv[0].endswith('setup_queues.py') else ():",
+)
+RECONNECTS = (
+    "    channel.start_consuming()",
+    "    try: channel.start_consuming()\n    except pika.exceptions.AMQPError: consume(queue)",
+)
 ON_DEMAND = before(COPY, "declare(channel, queue)")
 PREFETCH_10 = "prefetch_count=1", "prefetch_count=10"
 REJECTS_TO_DLQ = (
@@ -188,7 +198,7 @@ RIGHT = {
     ),
     "events without an id, a count in the body, and the last one first": Case(
         [
-            ('"id": str(uuid.uuid4()), ', ""),
+            NO_ID,
             ('(properties.headers or {}).get("failures", 0)', "json.loads(body).get('n', 0)"),
             before(COPY, "body = json.dumps(json.loads(body) | {'n': failures + 1})"),
             (
@@ -206,6 +216,44 @@ RIGHT = {
             before(FAILS, "channel.basic_publish('', 'audit', body)"),
         ]
     ),
+    "only the setup declares the retry queues": Case([ONLY_SETUP_DECLARES_RETRIES]),
+    "events without an id, and a duplicate is a dead letter": Case(
+        [
+            NO_ID,
+            before(
+                FAILS,
+                "if body in STATE: return retry(channel, queue, method, pika.BasicProperties("
+                "headers={'failures': 3}), body)",
+                "if not json.loads(body)['fails']: STATE[body] = True",
+            ),
+        ]
+    ),
+    "a declaration that the broker refuses, as a probe": Case(
+        [
+            before(
+                CONSUME,
+                "try: connect().channel().queue_declare(queue, durable=True, "
+                "arguments={'x-max-length': 1})",
+                "except pika.exceptions.ChannelClosedByBroker: pass",
+            )
+        ]
+    ),
+    "a reader that gets each message and acks none": Case(
+        [
+            (READ, "iter(lambda: reading.basic_get(DLQ), (None, None, None))"),
+            (READERS_ACK, "pass"),
+        ]
+    ),
+    "a reader that acks none and stays": Case([(READERS_ACK, "pass")]),
+    "a reader that acks each and ends": Case(
+        [
+            (READ, f"__import__('itertools').islice({READ}, 9)"),
+            (READERS_ACK, f"{READERS_ACK}; reading.basic_qos()"),
+        ]
+    ),
+    "five seconds for each good event": Case(
+        [before(FAILS, "json.loads(body)['fails'] or time.sleep(5)")]
+    ),
 }
 WRONG = {
     "loyalty drops its failures": Case(
@@ -221,7 +269,9 @@ WRONG = {
         f"{LOYALTY} y {ANALYTICS}: cada uno lee de loyalty_queue",
     ),
     "the setup forgets analytics": Case(
-        [("in QUEUES:", "in QUEUES[:2]:")], "durables", words=f"la cola de {ANALYTICS} (punto 3)"
+        [("in QUEUES:", "in QUEUES[:2]:")],
+        "durables",
+        words=f"la cola de {ANALYTICS} (analytics_queue) (punto 3)",
     ),
     "milliseconds": Case(
         [(WAITS, "[5, 30, 120]")], "reintentos", words=f"{ALL_THREE} espera 0.005, 0.03 y 0.12 s"
@@ -268,7 +318,7 @@ WRONG = {
     ),
     "level 3 sends again after its confirm": Case(
         [(SEND, "if send(body, options.level) or options.level < 3: return")],
-        "reenvío",
+        "nivel 3, reenvío",
         words="después de recibir",
     ),
     "level 3 publishes elsewhere": Case(
@@ -289,7 +339,9 @@ WRONG = {
     "a transient exchange": Case(
         [('"fanout", durable=True', '"fanout"')], "durables", words="el exchange user_events"
     ),
-    "transient copies": Case([("delivery_mode=2, ", "")], "durables", words="sus copias"),
+    "transient copies": Case(
+        [("delivery_mode=2, ", "")], "durables", words="su copia para email_queue.5000"
+    ),
     "a consumer's queue expires": Case(
         [(OWN_QUEUE, "queue_declare(queue, durable=True, arguments={'x-expires': 60_000})")],
         "durables",
@@ -350,6 +402,82 @@ WRONG = {
         "DLQ",
         words="sin leer en dead_letter_queue: 8",
     ),
+    "every event fails in loyalty, and only the setup declares the retry queues": Case(
+        [(FAILS, f"{FAILS[:-1]} or queue == 'loyalty_queue':"), ONLY_SETUP_DECLARES_RETRIES],
+        "demo",
+        words=f"demo (no): {LOYALTY} trata como fallido",
+    ),
+    "the third good event fails, and its copy reaches no queue": Case(
+        [
+            before(FAILS, "STATE[body] = True"),
+            (FAILS, f"{FAILS[:-1]} or len(STATE) == 3:"),
+            ONLY_SETUP_DECLARES_RETRIES,
+        ],
+        "demo",
+        words="trata como fallido",
+    ),
+    "events without an id, and every second one fails": Case(
+        [
+            NO_ID,
+            before(FAILS, "STATE[len(STATE)] = True"),
+            (FAILS, f"{FAILS[:-1]} or len(STATE) % 2 == 0:"),
+        ],
+        "demo",
+        words="trata como fallido",
+    ),
+    "level 3 always sends twice": Case(
+        [
+            ("in range(3):", "in range(2):"),
+            (SEND, "if send(body, options.level) or options.level < 3: return"),
+        ],
+        "nivel 3",
+        words="publica 2 eventos con --level 3",
+    ),
+    "the resend asks for no confirm": Case(
+        [(SEND, "return send(body, 2 if _ else options.level)")], "reenvío", words="canal nuevo"
+    ),
+    "the resend is transient": Case(
+        [
+            before("            time.sleep(0.2)", "STATE['mode'] = 1"),
+            ("min(level, 2)", "STATE.get('mode', min(level, 2))"),
+        ],
+        "reenvío",
+        words="otra vez sin delivery_mode=2",
+    ),
+    "an ack after the rejection, and a new connection": Case(
+        [
+            REJECTS_TO_DLQ,
+            (COPY, f"    {REJECT} if key == DLQ else {COPY.lstrip()}"),
+            RECONNECTS,
+        ],
+        "ack",
+        words=f"{ALL_THREE} da un ack o un rechazo de más",
+    ),
+    "the setup binds another name": Case(
+        [("in QUEUES:", "in [*QUEUES[:2], 'stats']:")],
+        "durables",
+        words=f"la cola de {ANALYTICS} (analytics_queue), sino stats",
+    ),
+    "only the dead letter is transient": Case(
+        [before(COPY, "if key == DLQ: copy.delivery_mode = 1")],
+        "durables",
+        words="su copia para dead_letter_queue",
+    ),
+    "one count of attempts for all events": Case(
+        [
+            ('(properties.headers or {}).get("failures", 0)', "STATE.get('n', 0)"),
+            before(COPY, "STATE['n'] = (failures + 1) % 4"),
+        ],
+        "reintentos",
+        words="intentos, y no 4 a cada uno",
+    ),
+    "the simulator is missing": Case(
+        [],
+        "archivos, reintentos, DLQ",
+        "ack, durables",
+        f"ack, durables (sin comprobar): {SIMULATOR} falta, y sin él no hay eventos que fallen",
+        without=(SIMULATOR,),
+    ),
 }
 UNDECIDABLE = {
     "level 3 is returned": Case(
@@ -379,6 +507,27 @@ UNDECIDABLE = {
     ),
     "the reader crashes with its first message": Case(
         [(READERS_ACK, "1 / 0")], unchecked="DLQ", words="ZeroDivisionError"
+    ),
+    "the reader hides its error with the first message": Case(
+        [(READERS_ACK, "return print('Error')")], unchecked="DLQ", words="sin dar ningún ack"
+    ),
+    "the reader has auto_ack, and ends with the first message": Case(
+        [(READ, "reading.consume(DLQ, auto_ack=True)"), (READERS_ACK, "return time.sleep(0.3)")],
+        unchecked="DLQ",
+        words="sin dar ningún ack",
+    ),
+    "the simulator crashes": Case(
+        [("range(parser.parse_args().count)", "1 / 0")],
+        unchecked="ack, durables, reintentos, DLQ",
+        words=f"ack, durables, reintentos, DLQ (sin comprobar): {SIMULATOR} terminó con un error",
+    ),
+    "the broker refuses the event of level 2": Case(
+        [("min(level, 2))", "min(level, 2), expiration='nunca' if level == 2 else None)")],
+        unchecked="demo, durables",
+        words="invalid expiration",
+    ),
+    "four seconds for each attempt": Case(
+        [before(FAILS, "time.sleep(4)")], unchecked="ack, reintentos, DLQ", words="en los 45 s"
     ),
     "the reader requeues the first three for ever": Case(
         [

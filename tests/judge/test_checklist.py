@@ -10,9 +10,11 @@ import tempfile
 from contextlib import nullcontext
 from pathlib import Path
 
+import pika
 import pytest
 
 import kit as kit_py
+from terminal.urls import BrokerUrl
 from tests.support import course_project
 from tests.support.checklist import SHARED, SOLUTION, checked, edit, failing
 from tests.support.grading import write
@@ -87,7 +89,8 @@ def test_a_missing_file_is_a_no_and_a_missing_package_is_not(kit, project, teach
     reasons = row.as_json()["motivos"]
     for words in f"falta {SETUP}", "paquete_que_falta", f"scripts: {SIMULATOR}", "dirección fija":
         assert words in reasons
-    assert "luna-7" not in reasons
+    assert f"{SIMULATOR} importa events_publisher_levels de una carpeta superior" in reasons
+    assert "luna-7" not in reasons and reasons.count("carpeta superior") == 1
 
 
 @pytest.mark.slow
@@ -206,6 +209,24 @@ def test_on_a_busy_machine_a_script_that_has_crashed_keeps_its_own_words(
 def test_the_judge_supplies_no_script_that_a_project_imports_and_lacks(kit, tmp_path):
     write(tmp_path / "leo", {PUBLISHER: "import setup_queues"})
     assert "No module named" in checked(kit.url, tmp_path / "leo").cells["nivel 2"].reason
+
+
+@pytest.mark.slow
+@pytest.mark.any_broker
+def test_a_script_is_logged_in_with_a_password_that_the_broker_refuses(kit, tmp_path):
+    script = (
+        "import os, pika\n"
+        "parameters = pika.URLParameters(os.environ['RABBITMQ_URL'])\n"
+        "pika.BlockingConnection(parameters).channel()\n"
+        "exit(f'entró con <{parameters.credentials.password}>')"
+    )
+    write(tmp_path / "leo", {PUBLISHER: script})
+    [password] = {
+        *re.findall("entró con <(.*?)>", checked(kit.url, tmp_path / "leo").as_json()["motivos"])
+    }
+    broker = BrokerUrl(kit.url)
+    with pytest.raises(pika.exceptions.ProbableAuthenticationError):
+        pika.Connection(pika.URLParameters(broker.with_login(broker.user, password)))
 
 
 def test_the_guide_has_a_row_for_each_column():

@@ -7,7 +7,12 @@ from tests.judge.corpus import WRONG, Case
 from tests.support.checklist import with_heavy_marks
 
 pytestmark = pytest.mark.slow
-IN_CI = {"loyalty drops its failures", "milliseconds", "level 3 sends again after its confirm"}
+IN_CI = {
+    "loyalty drops its failures",
+    "milliseconds",
+    "level 3 sends again after its confirm",
+    "every event fails in loyalty, and only the setup declares the retry queues",
+}
 on_rabbitmq_4 = pytest.mark.only_on_rabbitmq("4.3", reason="RabbitMQ 3 behaves otherwise")
 
 

@@ -14,6 +14,7 @@ from tools.commands import grade
 from tools.judge import brokers
 from tools.judge.hand_in import guard
 from tools.system.ports import free_port
+from tools.wire.proxy import PLACEHOLDER_PASSWORD
 
 needs_node = pytest.mark.skipif(not shutil.which("node"), reason="no Node on this machine")
 
@@ -191,6 +192,12 @@ def test_the_quoted_output_has_no_password_and_is_otherwise_whole(shared_node, t
     program = f"print({event!r}, {FIXED_URL!r})\nPlainCredentials('ana', 'luna-7')"
     output = judged(shared_node, program, 1, tmp_path).evidence.output
     assert output[0] == f"{event} amqp://ana@127.0.0.1:PORT/tienda" and "luna" not in repr(output)
+
+
+@pytest.mark.any_broker
+def test_a_program_in_a_students_vhost_does_not_get_her_password(kit, tmp_path):
+    program = "import os, urllib.parse as u\nexit(u.urlsplit(os.environ['RABBITMQ_URL']).password)"
+    assert [*judged(kit.url, program, 1, tmp_path).evidence.output] == [PLACEHOLDER_PASSWORD]
 
 
 # ---------------------------------------------------------------- Node, Java and other commands

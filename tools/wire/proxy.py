@@ -37,6 +37,7 @@ from tools.wire.sockets import CHUNK_BYTES, Listener, close_sockets, connect_ups
 # acks that are sent right before the close (docs/facts.md, broker 26).
 LINGER_S = 0.3
 JOIN_TIMEOUT_S = 1
+PLACEHOLDER_PASSWORD = "la-pone-el-juez"
 
 # Class id and method id, as the first four bytes of a method frame's payload.
 PUBLISH = Basic.Publish.INDEX.to_bytes(4, "big")
@@ -176,7 +177,7 @@ class AmqpProxy:
         self.published = 0  # Number of messages that were forwarded to the broker.
         self.accepted = 0  # Number of connections so far.
         self.refusal = ""  # The broker's reply text when it last closed a channel or a connection.
-        self.login: BrokerUrl | None = None  # If set, it replaces each client's login and vhost.
+        self._login: BrokerUrl | None = None
         self._connections: set[ProxiedConnection] = set()
         self._breakpoint: Breakpoint | None = None
         self._listener = Listener(self._serve_client)
@@ -186,6 +187,13 @@ class AmqpProxy:
     def unacked_count(self) -> int:
         """The number of deliveries that the client has not settled."""
         return sum(len(connection.unacked) for connection in list(self._connections))
+
+    def log_in_for_clients(self, url: str) -> str:
+        """Replace each client's login and vhost with those of this URL.
+
+        Return the URL for the clients. Its password opens nothing, so they may print it."""
+        self._login = BrokerUrl(url)
+        return self._login.with_login(self._login.user, PLACEHOLDER_PASSWORD)
 
     def catch(self, kind: str, skip: int = 0, then: Callable[[], None] | None = None) -> Breakpoint:
         """Hold a frame, and the traffic behind it, until release() or cut_connections() is called.
@@ -293,14 +301,14 @@ class AmqpProxy:
         self._close_connection(connection)
 
     def _with_login(self, connection: ProxiedConnection, frame: bytes) -> bytes:
-        if not self.login or connection.method_id(frame) not in LOGIN_METHODS:
+        if not self._login or connection.method_id(frame) not in LOGIN_METHODS:
             return frame
         parsed: Any = decode_frame(frame)[1]
         if isinstance(parsed.method, Connection.Open):
-            parsed.method.virtual_host = self.login.vhost
+            parsed.method.virtual_host = self._login.vhost
         else:
             parsed.method.mechanism = "PLAIN"
-            parsed.method.response = f"\0{self.login.user}\0{self.login.password}"
+            parsed.method.response = f"\0{self._login.user}\0{self._login.password}"
         return parsed.marshal()
 
     def _cut_connection(self, connection: ProxiedConnection) -> None:

@@ -46,6 +46,14 @@ class Move:
         return (self.copy.message.exchange, self.copy.message.routing_key) if self.copy else None
 
     @property
+    def destination(self) -> str:
+        """The first queue on its way or, if it reaches none, where it was sent."""
+        message = self.message
+        return next(
+            iter([*self.waits, *sorted(self.queues)]), message.routing_key or message.exchange
+        )
+
+    @property
     def delay_s(self) -> float:
         return sum(self.waits.values())
 

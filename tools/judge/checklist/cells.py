@@ -51,12 +51,13 @@ def doubt(run: Run, what: str) -> Finding:
 def make_cell(scripts: Iterable[str], findings: Iterable[Finding]) -> Cell:
     """Return the worst mark, with the first reason of each script that has it."""
     found = [*findings]
-    approved = {each.script for each in found if each.mark == YES}
-    found += [
-        Finding(UNCHECKED, name, "no llegó a hacer lo que esta columna comprueba")
-        for name in scripts
-        if name not in approved
-    ]
+    if all(each.mark == YES for each in found):  # Any other finding explains more than this.
+        approved = {each.script for each in found}
+        found += [
+            Finding(UNCHECKED, name, "no llegó a hacer lo que esta columna comprueba")
+            for name in scripts
+            if name not in approved
+        ]
     for mark in NO, UNCHECKED:
         reasons: dict[str, str] = {}
         for finding in found:

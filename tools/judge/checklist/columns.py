@@ -23,7 +23,7 @@ from tools.judge.checklist.cells import (
     omission,
     seen,
 )
-from tools.judge.checklist.demos import FAILING_EVENTS, Observed, Record, list_dead_letters
+from tools.judge.checklist.demos import FAILING_EVENTS, LEVELS, Observed, Record, list_dead_letters
 from tools.judge.checklist.projects import (
     CONSUMERS,
     PUBLISHER,
@@ -35,9 +35,18 @@ from tools.judge.checklist.projects import (
 )
 from tools.judge.checklist.runs import WAITS_S, WORK_S, Run
 from tools.trace.vhost.dead_lettering import list_non_rejection_deaths
-from tools.wire.events import Confirmed, ConsumerStarted, Delivered, Published, Returned, Settled
+from tools.wire.events import (
+    Confirmed,
+    ConsumerStarted,
+    Delivered,
+    Published,
+    RequestRefused,
+    Returned,
+    Settled,
+)
 
 JITTER = 0.2  # A wait may differ from the hand-out's by this share.
+ANSWERS = Basic.Ack.INDEX, Basic.Nack.INDEX, Basic.Reject.INDEX
 POINTS = {PUBLISHER: 1, **dict.fromkeys(CONSUMERS, 2), SETUP: 3, SIMULATOR: 4, READER: 7}
 
 type Check = Callable[[Observed], Findings]
@@ -104,23 +113,54 @@ def _demo(observed: Observed) -> Findings:
     for run in record.attempts:
         declared = {str(each.queue) for each in run.saw(Queue.Declare)}
         bound = {str(each.queue) for each in run.saw(Queue.Bind)}  # "" is the queue declared last.
-        # A consumer may refuse the duplicate that the cut of level 3 makes.
-        first = {each.original.body: each for each in record.attempts_from(PUBLISHER, run)[::-1]}
         if shared := _find_shared_queue(run, record):
             yield fault(run, f"lee de {shared}, como otro consumidor: se reparten los eventos", 2)
         elif run.queues and not (run.queues & declared and bound & {*run.queues, ""}):
             yield fault(run, "no declara y enlaza su propia cola", 2)
-        elif any(each.has_failed for each in first.values()):
-            yield omission(run, "trata como fallido un evento del publicador", 2)
-        elif not publisher.events:
+        elif _fails_a_good_event(run.name, observed):
+            yield fault(run, "trata como fallido un evento del publicador", 2)
+        elif publisher.events:
+            yield _check_has_received(run, observed)
+
+
+def _fails_a_good_event(consumer: str, observed: Observed) -> bool:
+    """Without setup_queues.py, a failure's copy may reach no queue. Its address still tells."""
+    failures = {
+        move.address
+        for run in observed.failing.runs_of(consumer)
+        for each in observed.failing.attempts[run]
+        for move in each.moves
+        if move.is_for_failure
+    }
+    for record in observed:
+        [run] = record.runs_of(consumer)
+        # A consumer may refuse the duplicate that the cut of level 3 makes.
+        first = {each.original.body: each for each in record.attempts_from(PUBLISHER, run)[::-1]}
+        for move in (move for each in first.values() for move in each.moves):
+            if move.is_for_failure or (not move.queues and move.address in failures):
+                return True
+    return False
+
+
+def _check_has_received(consumer: Run, observed: Observed) -> Finding:
+    record = observed.publishing
+    attempts = record.attempts_from(PUBLISHER, consumer)
+    received = {each.original.body for each in attempts}
+    for level in LEVELS:
+        publisher = observed.level(level)
+        if not publisher.events or publisher.events[0].message.body in received:
             continue
-        elif publisher.events[0].message.body in first and not run.has_crashed:
-            yield seen(run)
-        elif run.queues & follow(record.topology, publisher.events[0].message).queues:
-            # The broker may lose an event of level 1 (docs/facts.md, broker 25).
-            yield doubt(run, "no recibió el evento")
-        else:
-            yield omission(run, "no recibió el evento", 2)
+        what = f"no recibió el evento del nivel {level}"
+        if not consumer.queues & follow(record.topology, publisher.events[0].message).queues:
+            if level == 1:  # A later level that publishes elsewhere costs only `fanout`.
+                return omission(consumer, what, 2)
+        elif publisher.refusal:
+            return doubt(publisher, f"publicó en el nivel {level} un evento que no llegó")
+        elif level == 1 or not any(each.is_unacked for each in attempts):
+            # An event without its ack holds the later ones back, and costs only `ack`. The broker
+            # may also lose an event that it has not confirmed (docs/facts.md, broker 25).
+            return doubt(consumer, what)
+    return doubt(consumer, "terminó con un error") if consumer.has_crashed else seen(consumer)
 
 
 @column("nivel 2", PUBLISHER)
@@ -132,13 +172,15 @@ def _level_2(observed: Observed) -> Findings:
 
 @column("nivel 3", PUBLISHER)
 def _level_3(observed: Observed) -> Findings:
+    publisher = observed.level(3)
     yield _check_waits_for_confirm(observed)
-    yield from _check_persistent(observed.level(3), 3)
+    yield _check_one_event(publisher, 3)
+    yield from _check_persistent(publisher, 3)
 
 
 @column("reenvío", PUBLISHER)
 def _sent_again(observed: Observed) -> Findings:
-    publisher = observed.level(3)
+    publisher = observed.cut
     if (waiting := _check_waits_for_confirm(observed)) != seen(publisher):
         yield waiting
     elif publisher.saw(Returned):
@@ -155,6 +197,11 @@ def _check_after_cut(publisher: Run) -> Finding:
     position = publisher.traffic.index
     if any(each.message.body != first.message.body for each in later):
         return fault(publisher, "cambia el evento, o publica otro, al enviarlo otra vez", 1)
+    if not all(each.expects_confirmation for each in later):
+        what = "envía el evento otra vez por un canal nuevo, en el que no pide confirmaciones"
+        return fault(publisher, what, 1)
+    if first.persistent and not all(each.persistent for each in later):
+        return fault(publisher, "envía el evento otra vez sin delivery_mode=2", 1)
     if later and confirms and position(later[-1]) > position(confirms[0]):
         return fault(publisher, "envía el evento otra vez después de recibir su confirmación", 1)
     if any(each.connection != first.connection for each in later):
@@ -168,7 +215,8 @@ def _check_one_event(publisher: Run, level: int) -> Finding:
     count = len(publisher.events)
     if not count:
         return omission(publisher, f"no publicó nada con --level {level}", 1)
-    if count > 1 and not publisher.saw(Returned):
+    is_nacked = not all(each.confirmed for each in publisher.saw(Confirmed))
+    if count > 1 and not (is_nacked or publisher.saw(Returned)):
         return fault(publisher, f"publica {count} eventos con --level {level}", 1)
     return seen(publisher)
 
@@ -179,10 +227,10 @@ def _check_persistent(publisher: Run, level: int) -> Findings:
 
 
 def _check_waits_for_confirm(observed: Observed) -> Finding:
-    publisher = observed.level(3)
+    publisher = observed.cut
     if not publisher.events:
         return omission(publisher, "no publicó nada con --level 3", 1)
-    if not all(each.expects_confirmation for each in publisher.events):
+    if not publisher.events[0].expects_confirmation:
         return fault(publisher, "publica en el nivel 3 sin pedir la confirmación del broker", 1)
     if observed.was_confirm_cut or publisher.events[0].in_transaction or publisher.saw(Returned):
         return seen(publisher)
@@ -208,6 +256,11 @@ def _acks(observed: Observed) -> Findings:
             taken = (each for each in run.traffic if isinstance(each, ConsumerStarted | Delivered))
             if not all(each.manual_ack for each in taken):
                 yield fault(run, "consume con auto_ack", 2)
+            if any(each.method in ANSWERS for each in run.saw(RequestRefused)):
+                what = (
+                    "da un ack o un rechazo de más, o en otro canal, y el broker le cierra el canal"
+                )
+                yield fault(run, what, 2)
             for copy in _list_copies(run, record):
                 if copy.is_before_ack is False:
                     yield fault(run, "da el ack de un evento fallido antes de publicar su copia", 5)
@@ -232,9 +285,13 @@ def _durable(observed: Observed) -> Findings:
     # No setup can prepare an exclusive queue, which is its consumer's fault.
     exclusive = {name for name, queue in record.topology.queues.items() if queue.exclusive}
     lasting = [run for run in record.attempts if run.queues - exclusive]
-    unbound = [run.name for run in lasting if not run.queues & waiting]
+    unbound = [
+        f"{run.name} ({min(run.queues - exclusive)})" for run in lasting if not run.queues & waiting
+    ]
     if unbound:
-        yield omission(setup, f"no deja enlazada la cola de {cells.join(unbound)}", 3)
+        unread = sorted(waiting.difference(*(run.queues for run in record.attempts)))
+        instead = f", sino {cells.join(unread)}" if unread else ""
+        yield omission(setup, f"no deja enlazada la cola de {cells.join(unbound)}{instead}", 3)
     for run in record.attempts:
         emptying = (each for each in run.traffic if isinstance(each, Queue.Purge | Queue.Delete))
         if not run.queues:
@@ -261,7 +318,7 @@ def _check_declarations(record: Record) -> Findings:
         for copy in _list_copies(run, record):
             expiring = {name for name in copy.waits if _expires_s(record, name)}
             if copy.copy and not copy.copy.persistent:
-                yield fault(run, "publica sus copias sin delivery_mode=2", 6)
+                yield fault(run, f"publica sin delivery_mode=2 su copia para {copy.destination}", 6)
             elif expiring - copy.declared:
                 yield fault(run, "usa una cola de espera que caduca, sin declararla cada vez", 6)
     exchanges = {name for move in moves for name in move.exchanges}
@@ -286,7 +343,18 @@ def _check_failure_is_answered(record: Record) -> Findings:
         if failing or not all(each.is_open for each in record.attempts_from(SIMULATOR, run)):
             yield seen(run)
         else:
-            yield doubt(run, "no contestó a ningún evento que falle")
+            yield _explain_no_failure(run, record, "no contestó a ningún evento que falle")
+
+
+def _explain_no_failure(consumer: Run, record: Record, what: str) -> Finding:
+    """A consumer that runs is not to blame if the simulator has sent it nothing."""
+    simulators = record.runs_of(SIMULATOR)
+    sent = (each for run in simulators for each in run.events)
+    if consumer.doubt or consumer.refusal or any(map(_is_to_exchange, sent)):
+        return doubt(consumer, what)
+    if simulators:
+        return doubt(simulators[0], f"no publicó en {EXCHANGE} ningún evento que falle")
+    return Finding(UNCHECKED, SIMULATOR, "falta, y sin él no hay eventos que fallen")
 
 
 def _check_silence(consumer: Run, what: str, point: int) -> Finding:
@@ -338,7 +406,18 @@ def _retries(observed: Observed) -> Findings:
                 yield fault(run, "reintenta sin esperar en una cola con TTL", 5)
             elif retries[1:]:
                 yield fault(run, "publica más de un reintento por un solo fallo", 5)
+        yield from _check_attempts_are_equal(run, record)
     yield from _check_each_failure(record, _check_retry)
+
+
+def _check_attempts_are_equal(consumer: Run, record: Record) -> Findings:
+    """With one counter for all events, their waits are wrong too, but they are not the cause."""
+    ended = (each for each in record.attempts_from(SIMULATOR, consumer) if each.has_ended)
+    counts = sorted(each.number for each in ended if not _is_accepted_at_once(each))
+    if len(set(counts)) > 1 and not consumer.is_record_full:
+        listed = cells.join([*map(str, counts)])
+        what = f"da a los eventos que fallan {listed} intentos, y no {len(WAITS_S) + 1} a cada uno"
+        yield fault(consumer, f"{what}: lleva la cuenta por evento", 5)
 
 
 def _check_is_unbound(record: Record, queues: Collection[str]) -> Findings:
@@ -415,6 +494,9 @@ def _check_reader(reader: Run, record: Record) -> Finding:
         return doubt(reader, "aún no había pedido todos los mensajes fallidos")
     if unread:
         return omission(reader, f"deja mensajes sin leer en {DEAD_LETTER_QUEUE}: {unread}", 7)
+    if got and reader.ended_by_itself and not (acked or reader.saw(Basic.Get)):
+        # The broker sends them all at once, also to a reader that fails with the first.
+        return doubt(reader, "terminó sin dar ningún ack: no se ve si leyó cada mensaje fallido")
     if reader.has_crashed or 0 < acked < len(got):
         return doubt(reader, "recibió todos los mensajes fallidos, y solo dio el ack de algunos")
     return seen(reader)
@@ -444,7 +526,7 @@ def _check_each_failure(record: Record, check: Callable[[Attempt], Findings]) ->
         for last in () if run.is_record_full else lasts:
             yield from check(last)
         if not lasts:
-            yield doubt(run, f"no recibió los eventos de {SIMULATOR}")
+            yield _explain_no_failure(run, record, f"no recibió los eventos de {SIMULATOR}")
         elif sent - Counter(each.original.body for each in lasts if each.has_ended):
             yield doubt(run, "no había acabado con un evento que falla")
         else:

@@ -8,12 +8,23 @@ from dataclasses import dataclass, field
 from common.exchange import DEAD_LETTER_QUEUE
 from tools.judge.checklist.attempts import Attempt, list_attempts
 from tools.judge.checklist.projects import CONSUMERS, PUBLISHER, READER, SETUP, SIMULATOR, Project
-from tools.judge.checklist.runs import QUIET_S, RECOVERY_S, TTL_DIVISOR, Demo, Run, Watcher, idle_s
+from tools.judge.checklist.runs import (
+    QUIET_S,
+    RECOVERY_S,
+    TTL_DIVISOR,
+    WAITS_S,
+    Demo,
+    Run,
+    Watcher,
+    idle_s,
+)
 from tools.system.wait import wait_until
 from tools.trace.vhost.topology import Topology
 from tools.wire.events import ChannelClosed, ConnectionClosed, Delivered, Settled
 
-USER = "--nombre", "Juan", "--email", "juan@eco.com"
+# Each run of the publisher has its own user, so that only a resend repeats an event's body.
+USERS = "Juan", "Marta", "Pablo", "Elena", "Diego"
+LEVELS = 1, 2, 3
 FAILING_EVENTS = 3
 HOLD_S = 0.5  # A level 3 that is still there after so long is waiting for its confirm.
 MAX_RETRIES_S = 45  # for all the retries of an event, with their shortened delays
@@ -61,7 +72,13 @@ class Observed:
         return iter((self.publishing, self.failing))
 
     def level(self, number: int) -> Run:
+        """Return the ordinary run of this level, which the judge does not disturb."""
         return self.publishing.runs_of(PUBLISHER)[number - 1]
+
+    @property
+    def cut(self) -> Run:
+        """The second run of level 3, whose confirm the judge cuts."""
+        return self.publishing.runs_of(PUBLISHER)[-1]
 
 
 def list_dead_letters(reader: Run) -> list[Delivered]:
@@ -83,13 +100,19 @@ def list_dead_letters(reader: Run) -> list[Delivered]:
 def play(url: str, project: Project, watcher: Watcher) -> Observed:
     """Raises AMQPError or OSError if the broker fails, because then nothing counts."""
     observed = Observed()
+    users = iter(USERS)
+
+    def flags_of(level: int) -> tuple[str, ...]:
+        user = next(users)
+        return "--level", str(level), "--nombre", user, "--email", f"{user.lower()}@eco.com"
+
     watcher.on_step("la demo de publicar, con los niveles 1, 2 y 3")
     with Demo(url, project, watcher) as demo:
         consumers = demo.listen(*CONSUMERS)
         if PUBLISHER in project.scripts:
-            for level in "1", "2":
-                demo.finish(PUBLISHER, "--level", level, *USER)
-            observed.was_confirm_cut = _cut_confirm(demo.prepare(PUBLISHER, "--level", "3", *USER))
+            for level in LEVELS:
+                demo.finish(PUBLISHER, *flags_of(level))
+            observed.was_confirm_cut = _cut_confirm(demo.prepare(PUBLISHER, *flags_of(3)))
             demo.wait_until_quiet(consumers)
         observed.publishing = _take_record(demo, consumers)
         demo.conclude()
@@ -98,7 +121,7 @@ def play(url: str, project: Project, watcher: Watcher) -> Observed:
     with Demo(url, project, watcher) as demo:
         demo.finish(SETUP)
         observed.after_setup = demo.sandbox.declared.build_topology()
-        demo.finish(PUBLISHER, "--level", "2", *USER)
+        demo.finish(PUBLISHER, *flags_of(2))
         consumers = demo.listen(*CONSUMERS)
         demo.wait_until_quiet(consumers)
         watcher.on_step(f"tres eventos fallan, con los retardos divididos por {TTL_DIVISOR}")
@@ -153,7 +176,13 @@ def _wait_for_retries(demo: Demo, consumers: list[Run]) -> None:
             waits.append(RECOVERY_S)  # Its consumer may be connecting again.
         return idle_s(going_on, started_at) > max(waits, default=0) + QUIET_S
 
-    demo.wait_until(have_ended, MAX_RETRIES_S, RETRIES_POLL_S)
+    if not demo.wait_until(have_ended, MAX_RETRIES_S, RETRIES_POLL_S):
+        for run in consumers:
+            if idle_s([run], started_at) <= max(WAITS_S) / TTL_DIVISOR + QUIET_S:
+                run.timeout = (
+                    f"no acabó en los {MAX_RETRIES_S} s que el juez da a todos los intentos de los"
+                    " eventos que fallan"
+                )
 
 
 def _wait_for_reader(reader: Run, record: Record) -> None:
@@ -163,6 +192,6 @@ def _wait_for_reader(reader: Run, record: Record) -> None:
         patience_s = MAX_READING_S if record.count_unread(reader) else QUIET_S
         return time.monotonic() - reader.active_at > patience_s
 
-    if not reader.timed_out:
+    if not reader.timeout:
         reader.active_at = time.monotonic()
         reader.wait(is_done)

@@ -17,7 +17,7 @@ from pika.spec import Basic, Exchange
 
 from common.exchange import EXCHANGE
 from common.plumbing.parameters import parameters
-from terminal.urls import BrokerUrl, masked
+from terminal.urls import masked
 from tools.brokers.control.sync_channel import SyncChannel
 from tools.judge.checklist.projects import Project
 from tools.judge.hand_in.guard import Guard
@@ -39,6 +39,7 @@ from tools.wire.events import (
 WAITS_S = 5, 30, 120  # those of the hand-out
 TTL_DIVISOR = 20  # They then take 8 s. What is judged is the declared TTL.
 TIMEOUT_S = 20  # for a script to start, or to end
+MAX_EVENTS_S = 25  # for a consumer to finish the publisher's events, of which it gets up to five
 QUIET_S = 1  # After so long without traffic, the scripts have done what they will.
 WORK_S = 10  # how much longer a consumer may be silent while it has an event
 RECOVERY_S = 5  # for a consumer to go on after the broker has refused it something
@@ -62,7 +63,7 @@ class Run:
         self.traffic: list[Any] = []  # its requests and its wire events, in their order
         self.queues: frozenset[str] = frozenset()  # those whose messages it has asked for
         self.active_at = time.monotonic()
-        self.timed_out = False
+        self.timeout = ""  # the sentence for the time limit that it has reached, if any
         self.was_stopped = False  # It should have ended, and the judge had to end it.
         # conclude() sets these.
         self.is_concluded = False
@@ -71,12 +72,12 @@ class Run:
         self.silent_s = 0.0
         self.fixed_address_warning = ""
         self.chose_other_exchange_type = False
+        self.module_from_above = ""
 
         self._demo = demo
         self.proxy = demo.sandbox.open_proxy(self)
         self.proxy.ttl_divisor = TTL_DIVISOR
-        url = demo.sandbox.program_url(self.proxy.port)
-        self.proxy.login = BrokerUrl(url)
+        url = self.proxy.log_in_for_clients(demo.sandbox.program_url(self.proxy.port))
         # The README has students shorten the delays in their .env.
         variables = {"RABBITMQ_URL": url, "RETRY_DELAYS": ",".join(map(str, WAITS_S))}
         self._guard = Guard(work, variables)
@@ -132,7 +133,8 @@ class Run:
 
     def wait(self, condition: Callable[[], object] = lambda: False) -> None:
         """Wait for the condition, or for the end of the script."""
-        self.timed_out = not self._demo.wait_until(lambda: condition() or self.has_ended, TIMEOUT_S)
+        is_met = self._demo.wait_until(lambda: condition() or self.has_ended, TIMEOUT_S)
+        self.timeout = "" if is_met else f"no acabó su parte en {TIMEOUT_S} s"
 
     def stop(self) -> None:
         """End a script that should have ended by now."""
@@ -147,6 +149,7 @@ class Run:
             self.doubt = self._explain_doubt()
             self.fixed_address_warning = self._guard.warn_of_fixed_address()
             self.chose_other_exchange_type = bool(self._copy.warn_of_exchange_type())
+            self.module_from_above = self._copy.find_module_from_above()
 
     @property
     def has_crashed(self) -> bool:
@@ -165,7 +168,7 @@ class Run:
             return ""
         if not self.proxy.accepted:
             return f"no se conectó{self._quote_last_words()}"
-        return f"no acabó su parte en {TIMEOUT_S} s" if self.timed_out else ""
+        return self.timeout
 
     @property
     def refusal(self) -> str:
@@ -230,9 +233,10 @@ class Demo(ExitStack):
 
     def wait_until_quiet(self, consumers: Collection[Run]) -> None:
         started_at = time.monotonic()
-        self.wait_until(lambda: idle_s(consumers, started_at) > QUIET_S, TIMEOUT_S)
+        self.wait_until(lambda: idle_s(consumers, started_at) > QUIET_S, MAX_EVENTS_S)
         for run in consumers:
-            run.timed_out |= idle_s([run], started_at) <= QUIET_S
+            if idle_s([run], started_at) <= QUIET_S:
+                run.timeout = f"no acabó con los eventos del publicador en {MAX_EVENTS_S} s"
 
     def conclude(self) -> None:
         """Close the record of each run. Raises AMQPError or OSError if the broker has failed."""

@@ -17,19 +17,27 @@ class FallbackFinder:
     """Looks in the hand-in's folders, and then in the kit.
 
     The kit also has what a student's package of the same name lacks, so a lone
-    ecomarket/__init__.py replaces only that file.
+    ecomarket/__init__.py replaces only that file. `folders` begins with the program's own, and
+    each module that comes from one above it is appended to the file `log`.
     """
 
-    def __init__(self, folders: list[str], kit: str) -> None:
+    def __init__(self, folders: list[str], kit: str, log: str) -> None:
         self._folders = folders
         self._kit = kit
+        self._log = log
 
     def find_spec(self, name: str, path: object = None, target: object = None) -> ModuleSpec | None:
         if name in NEVER_FOUND:
             return None
         packages = name.split(".")[:-1]
         folders = [*([] if packages else self._folders), os.path.join(self._kit, *packages)]
-        return next(filter(None, (PathFinder.find_spec(name, [each]) for each in folders)), None)
+        for folder in folders:
+            if spec := PathFinder.find_spec(name, [folder]):
+                if folder in self._folders[1:]:
+                    with open(self._log, "a", encoding="utf-8") as stream:
+                        stream.write(f"{name}\n")
+                return spec
+        return None
 
 
 class PlainLoopFinder:
@@ -42,6 +50,6 @@ class PlainLoopFinder:
         return spec_from_file_location(name, file, submodule_search_locations=[])
 
 
-def install(folders: list[str], kit: str) -> None:
+def install(folders: list[str], kit: str, log: str) -> None:
     sys.meta_path.insert(0, PlainLoopFinder())
-    sys.meta_path.append(FallbackFinder(folders, kit))
+    sys.meta_path.append(FallbackFinder(folders, kit, log))

@@ -24,6 +24,7 @@ from tools.judge.hand_in import (
 from tools.judge.hand_in.guard import Guard
 from tools.judge.hand_in.launches import Launch
 from tools.judge.hand_in.no_proxy import LOCAL_HOSTS, VARIABLES
+from tools.system.files import read_or_empty
 
 # What Python, Node and Java need in order to start. The last two lines are for Windows.
 INHERITED = (
@@ -64,6 +65,7 @@ class IsolatedCopy:
         self._launch = launch
         self._work = work
         self._fanout_mark = work / "fanout"
+        self._import_log = work / "imports"
         self.folder = self._copy_of(launch.start)
         variables = {**variables, **dict.fromkeys(VARIABLES, ",".join(LOCAL_HOSTS))}
         self.environment = (
@@ -90,6 +92,10 @@ class IsolatedCopy:
 
     def warn_of_exchange_type(self) -> str:
         return FANOUT_WARNING if self._fanout_mark.exists() else ""
+
+    def find_module_from_above(self) -> str:
+        """Return the first module that the judge has supplied from a folder above, or ""."""
+        return read_or_empty(self._import_log).partition("\n")[0]
 
     def _copy_of(self, path: Path) -> Path:
         root = self._launch.root
@@ -152,10 +158,11 @@ class IsolatedCopy:
         installed = [*map(os.path.realpath, (*site.getsitepackages(), site.getusersitepackages()))]
         sites = [path for path in map(os.path.realpath, sys.path) if path in installed]
         folders = [str(self._copy_of(folder)) for folder in self._launch.folders]
+        fallback = folders, str(kit), str(self._import_log)
         (packages / "judge.pth").write_text(
             f"import _judge_guard; _judge_guard.install(*{guard.arguments!a})\n"
             f"import site; list(map(site.addsitedir, {sites!a}))\n"
-            f"import _judge_imports; _judge_imports.install({folders!a}, {str(kit)!a})\n",
+            f"import _judge_imports; _judge_imports.install(*{fallback!a})\n",
             encoding="ascii",
         )
         search_path = os.path.dirname(python), self.environment.get("PATH", os.defpath)

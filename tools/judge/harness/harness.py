@@ -23,7 +23,6 @@ from common.plumbing.parameters import parameters
 from ecomarket import events
 from ecomarket.formats.fields import USER_CREATED
 from ecomarket.formats.times import now
-from terminal.urls import BrokerUrl
 from tools.brokers.control.sync_channel import Refused, SyncChannel
 from tools.judge.hand_in import working_copy
 from tools.judge.hand_in.address import NODE_URL_ADVICE, URL_ADVICE
@@ -108,7 +107,7 @@ class Harness:
         }
         self._guard = Guard(work, environment) if is_guarded else None
         if self._guard:
-            self.proxy.login = BrokerUrl(environment["RABBITMQ_URL"])
+            environment["RABBITMQ_URL"] = self.proxy.log_in_for_clients(environment["RABBITMQ_URL"])
         self._copy: IsolatedCopy | None = None
         if launch:
             assert isinstance(command, list)
