@@ -1,86 +1,22 @@
 """`grade --checklist`: the rows that a download gets, and what each says of its files."""
 
 import hashlib
-import io
 import re
-import tempfile
-import zipfile
-from pathlib import Path
 
 import pytest
 
+from tests.judge.downloads import copy_of_the_kit, counts_of, program, rows_of, scripts, zipped
 from tests.support.checklist import SOLUTION
 from tests.support.paths import ROOT
-from tools.judge.checklist import columns, download, originals
+from tools.judge.checklist import columns, download, originals, room
 from tools.judge.checklist.cells import NO, UNCHECKED
 from tools.judge.checklist.demos import Observed
 from tools.judge.checklist.division import NO_SCRIPTS, find_projects
 from tools.judge.checklist.projects import EMAIL, PUBLISHER, READER, SCRIPTS, SETUP, SIMULATOR
-from tools.judge.checklist.twins import remark_on_twins
+
+__all__ = ["rows_of"]  # a fixture
 
 ANA, LEO = "Ana Gil_1_assignsubmission_file", "Leo Paz_2_assignsubmission_file"
-
-
-def program(author: str) -> str:
-    return f"print({author!r})\n" * 8
-
-
-def scripts(folder: str = "", names=SCRIPTS, author: str = "") -> dict[str, str]:
-    return {folder + name: program(author or folder) for name in names}
-
-
-def copy_of_the_kit(folder: str) -> dict[str, bytes]:
-    names = "kit.py", *SCRIPTS, *(f"soluciones/proyecto/{name}" for name in SCRIPTS)
-    others = f"tests/released/cb83851/{SETUP}", f"tests/scripts/test_{SETUP}", "docs/README.md"
-    files = {name: (ROOT / name).read_bytes() for name in names} | dict.fromkeys(others, b"")
-    return {folder + name: content for name, content in files.items()}
-
-
-def zipped(files: dict) -> bytes:
-    with zipfile.ZipFile(stream := io.BytesIO(), "w", zipfile.ZIP_DEFLATED) as archive:
-        for name, content in files.items():
-            archive.writestr(name, content)
-    return stream.getvalue()
-
-
-def contents_of(folder: Path) -> dict[Path, bytes | bool]:
-    return {path: path.is_file() and path.read_bytes() for path in folder.rglob("*")}
-
-
-@pytest.fixture
-def rows_of(tmp_path, monkeypatch):
-    """Return a function that gives the projects of these files, or of this ZIP, by their names.
-
-    It asserts that no file has changed or is left. Each project also gets `authors` and `text`."""
-    (tmp_path / "temporary").mkdir()
-    monkeypatch.setattr(tempfile, "tempdir", str(tmp_path / "temporary"))
-
-    def rows_of(files: dict | bytes) -> dict:
-        top = tmp_path / ("entregas.zip" if isinstance(files, bytes) else "entregas")
-        for name, content in ({"": files} if isinstance(files, bytes) else files).items():
-            (top / name).parent.mkdir(parents=True, exist_ok=True)
-            if name.endswith("/"):
-                (top / name).mkdir()
-            else:
-                (top / name).write_bytes(content.encode() if isinstance(content, str) else content)
-        before = contents_of(tmp_path)
-        with download.open_download(top) as tree:
-            projects = find_projects(tree, top.name)
-            remark_on_twins(projects)
-            for project in projects:
-                assert all(file.is_relative_to(root) for file, root in project.scripts.values())
-                texts = (each.file.read_text("utf-8") for each in project.scripts.values())
-                found = (re.match(r"print\('(.*)'\)", text) for text in texts)
-                project.authors = {each[1] if each else "kit" for each in found}
-                project.text = " | ".join([project.problem, *project.remarks])
-        assert contents_of(tmp_path) == before
-        return {project.name: project for project in projects}
-
-    return rows_of
-
-
-def counts_of(rows: dict) -> dict[str, int]:
-    return {name: len(project.scripts) for name, project in rows.items()}
 
 
 # ---------------------------------------------------------------- which rows
@@ -193,6 +129,18 @@ def test_of_namesakes_that_of_the_fuller_folder_runs_and_the_other_is_named(rows
 def test_of_namesakes_in_equal_folders_the_higher_one_runs(rows_of):
     files = scripts("ana/a/b/", SCRIPTS[:3]) | scripts("ana/z/", SCRIPTS[2:5]) | {"leo/": ""}
     assert rows_of(files)["ana"].remarks[2] == f"no se ejecutó: a/b/{SCRIPTS[2]}"
+
+
+@pytest.mark.parametrize("is_changed", [True, False])
+def test_the_exact_name_runs_before_one_with_capitals_unless_it_is_the_kits(
+    rows_of, tmp_path, is_changed
+):
+    if (tmp_path / "TEMPORARY").exists():
+        pytest.skip("this disk takes both names for one")
+    exact = program("exact") if is_changed else (ROOT / SETUP).read_bytes()
+    (row,) = rows_of(scripts() | {SETUP: exact, SETUP.capitalize(): program("capital")}).values()
+    assert row.scripts[SETUP].file.name == (SETUP if is_changed else SETUP.capitalize())
+    assert (f"no se ejecutó: {SETUP.capitalize()}" in row.remarks) == is_changed
 
 
 def test_in_a_copy_of_the_kit_the_students_script_runs_before_the_kits(rows_of):
@@ -322,12 +270,13 @@ def test_a_name_that_windows_has_packed_keeps_its_accents(rows_of):
             re.sub(rb"(?s)(PK\x01\x02....)\x00", b"\\1\x01", zipped(scripts())),
             "contraseña",
         ),
+        ("p.zip", b"%PDF-1.7", "no es un ZIP, o está dañado"),
         ("p.rar", b"Rar!", "extráelo"),
         ("p.7z", b"7z", "extráelo"),
         ("p.zip", zipped({"a.zip": zipped({"b.zip": zipped({"c.zip": zipped({})})})}), "3 ZIP"),
         ("p.zip", zipped({"a/" * 60 + SETUP: ""}), "50 carpetas"),
     ],
-    ids=["cut", "changed", "encrypted", "rar", "7z", "nested archives", "nested folders"],
+    ids=["cut", "changed", "encrypted", "pdf", "rar", "7z", "nested archives", "nested folders"],
 )
 def test_what_cannot_be_read_gets_its_cause_and_stops_no_other_row(rows_of, name, content, words):
     rows = rows_of({f"ana/{name}": content, f"leo/{name}": content} | scripts("leo/"))
@@ -339,7 +288,7 @@ def test_what_cannot_be_read_gets_its_cause_and_stops_no_other_row(rows_of, name
 def test_the_limit_is_for_all_archives_and_a_virtual_environment_does_not_count(
     rows_of, monkeypatch, limit, value
 ):
-    monkeypatch.setattr(download, limit, value)
+    monkeypatch.setattr(room, limit, value)
     environment = {f".venv/{number}": "x" * 1000 for number in range(30)}
     large = {f"datos/{number}": "x" * 500 for number in range(10)}
     archives = {"ana.zip": scripts() | environment, "eva.zip": large, "leo.zip": large}

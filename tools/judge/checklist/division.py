@@ -4,14 +4,15 @@ Nothing tells ana/ and leo/informe.pdf from src/ and docs/informe.pdf. So the ru
 needless row, and a row names what it does not run.
 """
 
+import os
 import re
 import unicodedata
-from collections import Counter
-from collections.abc import Collection, Iterable, Iterator
+from collections import Counter, defaultdict
+from collections.abc import Callable, Collection, Iterable, Iterator
 from pathlib import PurePosixPath
 
 from terminal.config import ROOT
-from tools.judge.checklist.download import Entry, list_resembled_scripts
+from tools.judge.checklist.download import Entry, Note, list_resembled_scripts
 from tools.judge.checklist.originals import ORIGINALS, SOLUTION, is_copy
 from tools.judge.checklist.projects import SCRIPTS, Project, Script, name_scripts
 from tools.judge.gradebook import jobs
@@ -20,20 +21,28 @@ from tools.lessons.spelling import normalize
 
 NO_SCRIPTS = "no tiene ninguno de los siete scripts"
 USE_PLAIN_GRADE = ": si entregó otros programas, califícalos con grade, sin --checklist"
+MAX_NAMED = 20  # of the paths in one row that have the same trouble
 
 
 def find_projects(top: Entry, title: str) -> list[Project]:
     """Each project is named by its path. If `top` itself is the only one, its name is `title`."""
     folder = top
+    projects: list[Project] = []
     while len(folder.entries) == 1 and folder.entries[0].is_folder:
+        folder.entries[0].notes += folder.notes  # The outer folder has no row to show them.
+        folder.notes = []
+        projects += _divide(folder, [])  # Her classmates' names may all begin with a dot.
         folder = folder.entries[0]
-    if folder.entries and (_repeats_most_scripts(folder) or _may_be_a_class(folder)):
-        return sorted(_divide(folder), key=lambda project: _spanish_order(project.name))
-    classmates = [each for each in folder.entries if each.is_folder and not has_kit(folder.path)]
-    project = describe(folder, folder.entries, classmates)
-    if folder is top:
-        project.name = title
-    return [project] if top.entries else []
+    if not folder.entries:
+        projects += _divide(folder, []) or ([] if folder is top else [describe(folder, [])])
+    elif _repeats_most_scripts(folder) or _may_be_a_class(folder):
+        projects += _divide(folder, folder.entries)
+    else:
+        others = [each for each in folder.entries if each.is_folder and not has_kit(folder.path)]
+        projects.append(describe(folder, folder.entries, classmates=others))
+        if folder is top:
+            projects[-1].name = title
+    return sorted(projects, key=lambda project: _spanish_order(project.name))
 
 
 def _may_be_a_class(folder: Entry) -> bool:
@@ -52,20 +61,32 @@ def _repeats_most_scripts(folder: Entry) -> bool:
     return kits > 1 or repeated > len(counts) / 2
 
 
-def _divide(folder: Entry) -> Iterator[Project]:
+def _divide(folder: Entry, entries: list[Entry]) -> list[Project]:
+    """Return the rows of these entries of a class's folder, and those of its hidden hand-ins."""
+    hidden = [*filter(_may_be_a_hand_in, folder.read_hidden())]
     loose = _list_loose_scripts(folder)
+    projects = []
     rest = []  # the entries of the folder's own row
-    for entry in folder.entries:
-        names = _list_scripts(entry)
+    for entry in *entries, *hidden:
+        names = set() if entry.name.name.startswith(".") else _list_scripts(entry)
         is_part = 0 < len(names) < len(loose) and not names & loose  # such as scripts/
         if _repeats_most_scripts(entry):
-            yield from _divide(entry)
+            projects += _divide(entry, entry.entries)
         elif is_part or not (entry.is_folder or entry.problem or entry.is_document):
             rest.append(entry)
         else:
-            yield describe(entry, entry.entries if entry.is_folder else [entry])
-    if rest:
-        yield describe(folder, rest, classmates=rest)
+            projects.append(describe(entry, entry.entries if entry.is_folder else [entry]))
+    if rest or folder.notes:
+        projects.append(describe(folder, rest, classmates=rest))
+    return projects
+
+
+def _may_be_a_hand_in(hidden: Entry) -> bool:
+    """What cannot be read may be one too. A loose file was already chosen by its name."""
+    return not hidden.is_folder or any(
+        jobs.names_a_hand_in(file.name) or (file.problem and not os.path.islink(file.path))
+        for file in hidden.walk()
+    )
 
 
 def describe(folder: Entry, entries: list[Entry], classmates: Collection[Entry] = ()) -> Project:
@@ -75,17 +96,21 @@ def describe(folder: Entry, entries: list[Entry], classmates: Collection[Entry] 
 
     def show(names: Iterable[PurePosixPath]) -> str:
         start = folder.name if folder.is_folder else folder.name.parent
-        return ", ".join(str(name.relative_to(start, walk_up=True)) for name in names)
+        paths = (name.relative_to(start, walk_up=True) for name in names)
+        return ", ".join(str(path) if path.parts else folder.name.name for path in paths)
 
     files = [file for entry in entries for file in entry.walk()]
-    chosen = _choose_scripts(files)
+    best = _choose_scripts(files)
+    chosen = {name: file for name, file in best.items() if not file.why_packed}
     project = Project(str(folder.name))
     for name, file in chosen.items():
         root = folder.path if file.base == folder.base else file.base
         project.scripts[name] = Script(file.path, root)
-    unused = [file for file in files if file not in chosen.values() and _may_be_a_script(file)]
+    unused = [file for file in files if file not in best.values() and _may_be_a_script(file)]
     for name in (name for name in SCRIPTS if name not in chosen):
-        if similar := [file.name for file in unused if name in list_resembled_scripts(file.name)]:
+        if name in best:  # It is there, so no cell may say that it is missing.
+            project.renamed[name] = f"{show([best[name].name])} {best[name].why_packed}"
+        elif similar := [file.name for file in unused if name in list_resembled_scripts(file.name)]:
             project.renamed[name] = show(similar)
 
     remarks = project.remarks
@@ -102,20 +127,45 @@ def describe(folder: Entry, entries: list[Entry], classmates: Collection[Entry] 
         remarks.append(f"sin scripts: {show(entry.name for entry in others)}")
     if archives := [name for file in files for name in file.also_in]:
         remarks.append(f"tiene los mismos scripts, y no se califica aparte: {show(archives)}")
-    unread = [f"{show([file.name])} {file.problem}" for file in files if file.problem]
-    if chosen:
-        remarks += unread
-    else:
-        advice = " con su nombre exacto" if unused else USE_PLAIN_GRADE
-        project.problem = "; ".join(unread) or NO_SCRIPTS + advice
+    unread = [Note(file.name, file.problem) for file in files if file.problem]
+    below = (each for entry in entries if entry is not folder for each in entry.walk_with_folders())
+    notes = [note for each in (folder, *below) for note in each.notes]
+    if not chosen and (unread or best):
+        project.problem = "; ".join(_tell([*unread, *notes], show))
+        return project
+    remarks += _tell([*unread, *notes], show)
+    if not chosen:
+        project.problem = NO_SCRIPTS + (" con su nombre exacto" if unused else USE_PLAIN_GRADE)
     return project
 
 
+def _tell(notes: list[Note], show: Callable[[Iterable[PurePosixPath]], str]) -> Iterator[str]:
+    names = defaultdict(list)  # by text
+    for note in dict.fromkeys(notes):
+        names[note.text].append(note.name)
+    for text, paths in names.items():
+        yield from (f"{show([path])} {text}" for path in paths[:MAX_NAMED])
+        if others := paths[MAX_NAMED:]:
+            yield f"pasa lo mismo con {len(others)} más"
+
+
 def _choose_scripts(files: list[Entry]) -> dict[str, Entry]:
-    """Of namesakes, the student's own runs, then that of the fuller folder, then the higher one."""
+    """Of namesakes, the student's own runs, then that of the fuller folder, then the higher one.
+
+    In one folder, the hand-out's spelling comes before one with capitals."""
     scripts = [*filter(_script_of, files)]
     sizes = Counter(file.name.parent for file in scripts)
-    scripts.sort(key=lambda f: (not _is_own_script(f), -sizes[f.name.parent], len(f.name.parts)))
+
+    def rank(file: Entry) -> tuple[bool, int, int, bool]:
+        name = file.name
+        return (
+            not _is_own_script(file),
+            -sizes[name.parent],
+            len(name.parts),
+            name.name not in SCRIPTS,
+        )
+
+    scripts.sort(key=rank)
     best = {_script_of(file): file for file in reversed(scripts)}
     return {name: best[name] for name in SCRIPTS if name in best}
 

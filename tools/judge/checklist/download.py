@@ -5,28 +5,37 @@ Each ZIP is unpacked into a temporary folder, so the teacher's files never chang
 
 import filecmp
 import tempfile
-import zipfile
-from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from collections.abc import Callable, Iterator
+from contextlib import closing, contextmanager, suppress
 from dataclasses import dataclass, field
-from itertools import takewhile
+from functools import partial
 from pathlib import Path, PurePath, PurePosixPath
+from typing import NamedTuple
 
-from terminal import console
 from terminal.config import ROOT
 from tools.judge.checklist.projects import SCRIPTS
+from tools.judge.checklist.room import Steps, take_turns
+from tools.judge.checklist.unpacking import (
+    MAX_NESTED_FOLDERS,
+    REPEATED,
+    TOO_LARGE,
+    Unpacker,
+    Unreadable,
+)
 from tools.judge.gradebook import jobs
 from tools.judge.hand_in import launches
-from tools.judge.hand_in.known_problems import ARCHIVE_SUFFIXES, NOT_PROGRAMS
+from tools.judge.hand_in.known_problems import NOT_PROGRAMS
 
-# For all the ZIP files of one command. Each run later gets only what fits one hand-in.
-MAX_UNPACKED_FILES = 80_000
-MAX_UNPACKED_GB = 2
 MAX_NESTED_ZIPS = 3  # a class's, a student's, and one in that
-MAX_NESTED_FOLDERS = 50
-IS_ENCRYPTED = 0x1  # a flag of a ZIP's member
 # These have scripts of the kit: in the tests of older kits, and where the kit is installed.
 NOT_A_STUDENTS = {"released", *launches.MADE_BY_TOOLS}
+
+
+class Note(NamedTuple):
+    """What a row says of a path. The text follows it in a sentence."""
+
+    name: PurePosixPath
+    text: str
 
 
 @dataclass(eq=False)
@@ -38,7 +47,11 @@ class Entry:
     base: Path  # the folder that has it: the teacher's, or that of an unpacked ZIP
     is_folder: bool = False
     entries: list[Entry] = field(default_factory=list)
-    problem: str = ""  # why it could not be read
+    problem: str = ""  # why it could not be read, if it is a folder or an archive
+    why_packed: str = ""  # why it is not at its path, if it is another file of a ZIP
+    notes: list[Note] = field(default_factory=list)  # on it, and on what is no entry below it
+    hidden: list[Entry] = field(default_factory=list)  # They are unread until read_hidden().
+    read_hidden: Callable[[], list[Entry]] = list
     also_in: list[PurePosixPath] = field(default_factory=list)  # the ZIPs that were left out for it
 
     def walk(self) -> Iterator[Entry]:
@@ -47,6 +60,11 @@ class Entry:
             yield self
         for entry in self.entries:
             yield from entry.walk()
+
+    def walk_with_folders(self) -> Iterator[Entry]:
+        yield self
+        for entry in self.entries:
+            yield from entry.walk_with_folders()
 
     @property
     def is_zip(self) -> bool:
@@ -65,69 +83,80 @@ def list_resembled_scripts(file: PurePath) -> list[str]:
 @contextmanager
 def open_download(top: Path) -> Iterator[Entry]:
     """Yield the tree of a folder or a ZIP. Its unpacked files are there until the block ends."""
-    with tempfile.TemporaryDirectory(prefix="kit-zip-", ignore_cleanup_errors=True) as work:
-        yield _Reader(Path(work).resolve()).read(PurePosixPath(), top, top, MAX_NESTED_ZIPS)
-
-
-class _Unreadable(Exception):
-    """Its text follows the entry's name in a sentence for the teacher."""
+    with (
+        tempfile.TemporaryDirectory(prefix="kit-zip-", ignore_cleanup_errors=True) as work,
+        closing(Unpacker(Path(work).resolve())) as unpacker,
+    ):
+        yield _Reader(unpacker).read_top(top)
 
 
 class _Reader:
-    def __init__(self, work: Path) -> None:
-        self._work = work
-        self._files_left = MAX_UNPACKED_FILES
-        self._bytes_left = MAX_UNPACKED_GB * 10**9
+    def __init__(self, unpacker: Unpacker) -> None:
+        self._unpacker = unpacker
         self._by_name: dict[PurePosixPath, Entry] = {}
 
-    def read(self, name: PurePosixPath, path: Path, base: Path, zips_left: int) -> Entry:
-        entry = self._by_name[name] = Entry(name, path, base)
+    def read_top(self, path: Path) -> Entry:
+        top = self._by_name[PurePosixPath()] = Entry(PurePosixPath(), path, path)
+        self._read_now([top], MAX_NESTED_ZIPS)
+        return top
+
+    def _read_now(self, entries: list[Entry], zips_left: int) -> None:
+        for _ in take_turns(self._read(entry, zips_left) for entry in entries):
+            pass
+
+    def _read_hidden(self, folder: Entry, zips_left: int) -> list[Entry]:
+        self._read_now(folder.hidden, zips_left)
+        return self._drop_extracted(folder.hidden)
+
+    def _read(self, entry: Entry, zips_left: int) -> Steps:
         try:
-            if path.is_file():
-                if path.suffix.lower() not in ARCHIVE_SUFFIXES:
-                    return entry
-                entry.path = entry.base = self._unpack(path, zips_left)
+            troubles = yield from self._unpacker.fetch(entry.path)
+            if absent := self._unpacker.list_absent(entry.path.parent).get(entry.path.name):
+                if absent.is_folder or jobs.is_archive(entry.path):
+                    raise Unreadable(absent.cause)
+                entry.why_packed = absent.cause
+                entry.notes.append(Note(entry.name, absent.cause))
+                return
+            if entry.path.is_file():
+                if not jobs.is_archive(entry.path):
+                    return
+                _check_archive(entry.path, zips_left)
+                entry.base, troubles = yield from self._unpacker.unpack(entry.path)
+                entry.path = entry.base
                 zips_left -= 1
-            entries = [
-                self.read(name / each.relative_to(entry.path), each, entry.base, zips_left)
-                for each in _list_folder(entry)
-            ]
-            entry.entries = [e for e in entries if not (e.is_zip and self._is_extracted_beside(e))]
-            entry.is_folder = True
-        except _Unreadable as error:
+            self._list(entry)
+        except Unreadable as error:
             entry.problem = str(error)
-        return entry
+            return
+        yield from take_turns(self._read(each, zips_left) for each in entry.entries)
+        entry.entries = self._drop_extracted(entry.entries)
+        entry.read_hidden = partial(self._read_hidden, entry, zips_left)
+        entry.is_folder = True
+        for path, text in troubles:
+            name = entry.name / path.relative_to(entry.path)
+            nearest = self._find_nearest(name)
+            if text == REPEATED or not (name in self._by_name or nearest.problem):
+                nearest.notes.append(Note(name, text))  # An entry has told its own cause.
 
-    def _unpack(self, file: Path, zips_left: int) -> Path:
-        if file.suffix.lower() != ".zip":
-            raise _Unreadable("no es un ZIP, y el juez no lo abre: extráelo")
-        if not zips_left:
-            raise _Unreadable(f"está dentro de {MAX_NESTED_ZIPS} ZIP, que es el límite: extráelo")
-        folder = Path(tempfile.mkdtemp(dir=self._work))
-        try:
-            with zipfile.ZipFile(file, metadata_encoding="cp850") as archive:
-                members = _choose_members(archive)
-                self._reserve_space(members)
-                archive.extractall(folder, members)  # It drops «..», and makes no link.
-        except _Unreadable:
-            raise
-        except NotImplementedError:
-            raise _Unreadable("es un ZIP que Python no sabe abrir: extráelo") from None
-        except OSError as error:
-            raise _Unreadable(f"no se pudo abrir ({console.reason(error)}): extráelo") from None
-        except Exception:  # Each method of compression has errors of its own.
-            raise _Unreadable("es un ZIP dañado: descárgalo o pídelo otra vez") from None
-        return folder
+    def _list(self, folder: Entry) -> None:
+        """A member that is not on the disk is an entry all the same, so it moves no row."""
+        paths, hidden = _list_folder(folder), jobs.list_hidden(folder.path)
+        for name, absent in self._unpacker.list_absent(folder.path).items():
+            if jobs.is_hidden_name_of_student(name, absent.is_folder):
+                hidden.append(folder.path / name)
+            elif not (jobs.is_ignored(name) or jobs.SUPPORT_FILE.fullmatch(name)):
+                paths.append(folder.path / name)
+        for entries, listed in (folder.entries, paths), (folder.hidden, hidden):
+            for path in sorted({*listed}):
+                entry = Entry(folder.name / path.relative_to(folder.path), path, folder.base)
+                entries.append(self._by_name.setdefault(entry.name, entry))
 
-    def _reserve_space(self, members: list[zipfile.ZipInfo]) -> None:
-        size = sum(member.file_size for member in members)
-        if len(members) > self._files_left or size > self._bytes_left:
-            raise _Unreadable(
-                f"es demasiado grande: el juez saca de los ZIP hasta {MAX_UNPACKED_GB} GB y"
-                f" {MAX_UNPACKED_FILES} archivos en total, así que extráelo tú"
-            )
-        self._files_left -= len(members)
-        self._bytes_left -= size
+    def _find_nearest(self, name: PurePosixPath) -> Entry:
+        """Return the entry of this name, or else the folder that has it."""
+        return next(self._by_name[each] for each in (name, *name.parents) if each in self._by_name)
+
+    def _drop_extracted(self, entries: list[Entry]) -> list[Entry]:
+        return [each for each in entries if not (each.is_zip and self._is_extracted_beside(each))]
 
     def _is_extracted_beside(self, archive: Entry) -> bool:
         """Return whether its code stands beside it, and all that could be a student's row.
@@ -136,19 +165,38 @@ class _Reader:
         """
         files = [*archive.walk()]
         code = [
-            file for file in files if list_resembled_scripts(file.name) or file.name.suffix == ".py"
+            file
+            for file in files
+            if list_resembled_scripts(file.name) or file.name.suffix == ".py"
+            if file.why_packed != TOO_LARGE
         ]
+        below = [*archive.walk_with_folders()]
+        may_be_rows = [file for file in files if file.problem or file.is_document]
+        may_be_rows += [each for folder in below for each in folder.hidden]
+        rows = {*(each.name for each in may_be_rows), *(file.name.parent for file in files)}
         for target in (archive.name.parent, archive.name.with_suffix("")) if code else ():
-            places = {file: target / file.name.relative_to(archive.name) for file in files}
-            beside = [self._by_name.get(places[file]) for file in code]
-            has_rows = all(
-                (place if file.problem or file.is_document else place.parent) in self._by_name
-                for file, place in places.items()
-            )
+            move = partial(_move, archive.name, target)
+            beside = [self._by_name.get(move(file.name)) for file in code]
+            has_rows = all(move(name) in self._by_name for name in rows)
             if has_rows and beside[0] and all(map(_has_same_bytes, code, beside)):
                 beside[0].also_in.append(archive.name)
+                for note in (note for each in below for note in each.notes):
+                    if note.text == REPEATED:  # The extracted copy lacks one of them too.
+                        self._find_nearest(move(note.name)).notes.append(note)
+                self._by_name[archive.name] = beside[0]  # for the notes on the ZIP itself
                 return True
         return False
+
+
+def _move(source: PurePosixPath, target: PurePosixPath, name: PurePosixPath) -> PurePosixPath:
+    return target / name.relative_to(source)
+
+
+def _check_archive(file: Path, zips_left: int) -> None:
+    if file.suffix.lower() != ".zip":
+        raise Unreadable("no es un ZIP, y el juez no lo abre: extráelo")
+    if not zips_left:
+        raise Unreadable(f"está dentro de {MAX_NESTED_ZIPS} ZIP, que es el límite: extráelo")
 
 
 def _has_same_bytes(file: Entry, other: Entry | None) -> bool:
@@ -159,9 +207,9 @@ def _has_same_bytes(file: Entry, other: Entry | None) -> bool:
 
 def _list_folder(folder: Entry) -> list[Path]:
     if len(folder.name.parts) > MAX_NESTED_FOLDERS:
-        raise _Unreadable(f"está dentro de {MAX_NESTED_FOLDERS} carpetas, que es el límite: sácala")
+        raise Unreadable(f"está dentro de {MAX_NESTED_FOLDERS} carpetas, que es el límite: sácala")
     if not jobs.can_enter(folder.path):
-        raise _Unreadable(jobs.CLOSED_FOLDER_REASON)
+        raise Unreadable(jobs.CLOSED_FOLDER_REASON)
     paths: list[Path] = []
     for path in jobs.list_entries(folder.path):
         is_foreign = jobs.is_kit_code(path) or launches.is_virtual_environment(path)
@@ -176,22 +224,3 @@ def _find_stray_scripts(folder: Path) -> Iterator[Path]:
             place = file.relative_to(folder.parent)
             if NOT_A_STUDENTS.isdisjoint(place.parts) and not (ROOT / place).exists():
                 yield file
-
-
-def _choose_members(archive: zipfile.ZipFile) -> list[zipfile.ZipInfo]:
-    """What a tool has made, such as a .venv, stays packed. The folder that has it is created."""
-    members = {}
-    for member in archive.infolist():
-        member.filename = member.filename.replace("\\", "/")  # PowerShell 5 writes backslashes.
-        *folders, _ = member.filename.split("/")
-        wanted = [*takewhile(_is_wanted_folder, folders)]
-        kept = member if wanted == folders else zipfile.ZipInfo("/".join([".", *wanted, ""]))
-        members[kept.filename] = kept
-    if any(member.flag_bits & IS_ENCRYPTED for member in members.values()):
-        raise _Unreadable("es un ZIP con contraseña: extráelo, o pídelo sin ella")
-    return [*members.values()]
-
-
-def _is_wanted_folder(name: str) -> bool:
-    is_hidden = name.startswith(".") and name not in (".", "..")
-    return not (is_hidden or name in launches.MADE_BY_TOOLS)

@@ -7,9 +7,10 @@ is marked (batch.py), and whether it has a row of its own (rows.py).
 import hashlib
 import os
 import re
-from collections.abc import Iterator
+import zipfile
+from collections.abc import Iterator, Sequence
 from functools import cache
-from pathlib import Path
+from pathlib import Path, PurePath, PureWindowsPath
 from typing import NamedTuple
 
 from ecomarket.scripts import SCRIPTS
@@ -32,6 +33,10 @@ SUPPORT_FILE = re.compile(
     r".*\.(csv|csv\.orig\d*|class|pyc|db|db-wal|db-shm)"
     r"|desktop\.ini|requirements\.txt|package(-lock)?\.json|pyvenv\.cfg",
     re.IGNORECASE,
+)
+# Hidden folders that are no student's, although they may hold copies of the scripts.
+HIDDEN_BY_TOOLS = re.compile(
+    r"\.(git|venv|state|cache|history|ipynb_checkpoints|trash(es|-\d+)?)", re.IGNORECASE
 )
 OTHER_REASON = "el juez no ve ahí un consumidor ni un reto"
 OTHER_LANGUAGE_REASON = "no es un programa de Python, Node o Java: califícalo solo, con --command"
@@ -114,7 +119,12 @@ class _JobFinder:
 
     def find_in_class(self, folder: Path) -> Iterator[GradingJob]:
         """Yield the jobs of the loose files, and then those of each student's folder."""
-        entries = list_entries(folder)
+        hidden = [
+            path
+            for path in list_hidden(folder)
+            if _is_code(path) or _may_hold_a_hand_in(path, self._top)
+        ]
+        entries = [*hidden, *list_entries(folder)]
         subfolders = [*filter(can_enter, entries)]
         loose = [*self._find_in_files(sorted({*entries} - {*subfolders}), folder, student=None)]
         programs = {job.file for job in loose if _is_code(job.file) and not job.is_imported}
@@ -239,7 +249,7 @@ def _explain_other_file(job: GradingJob) -> str:
     return job.skip_reason or (OTHER_LANGUAGE_REASON if is_program else OTHER_REASON)
 
 
-def _is_code(file: Path) -> bool:
+def _is_code(file: PurePath) -> bool:
     return file.name.lower().endswith((*source_code.SOURCE_SUFFIXES, *OTHER_LANGUAGES))
 
 
@@ -259,8 +269,12 @@ def walk(folder: Path) -> Iterator[Path]:
 
 def list_entries(folder: Path) -> list[Path]:
     """Leave out what a tool has created, such as .venv, __pycache__ and ._reto1.py."""
-    names = sorted(set(os.listdir(folder)) - launches.MADE_BY_TOOLS)
-    return [folder / name for name in names if name[0] != "." and not _is_support(folder / name)]
+    paths = (folder / name for name in sorted(os.listdir(folder)) if not is_ignored(name))
+    return [path for path in paths if not _is_support(path)]
+
+
+def is_ignored(name: str) -> bool:
+    return name.startswith(".") or name in launches.MADE_BY_TOOLS
 
 
 def _is_support(path: Path) -> bool:
@@ -277,6 +291,62 @@ def can_enter(folder: Path) -> bool:
     except OSError:
         return False
     return not folder.is_symlink()
+
+
+# ---------------------------------------------------------------- names that begin with a dot
+
+
+def list_hidden(folder: Path) -> list[Path]:
+    """Return the hidden entries that may be a student's, if the folder is that of a class."""
+    paths = (folder / name for name in sorted(os.listdir(folder)) if name.startswith("."))
+    return [
+        path
+        for path in paths
+        if is_hidden_name_of_student(path.name, os.path.isdir(path))
+        if not (os.path.islink(path) or launches.is_virtual_environment(path))
+    ]
+
+
+def is_hidden_name_of_student(name: str, is_folder: bool) -> bool:
+    """A platform writes a dot for the missing name of a student who has only one."""
+    if is_folder:
+        return name.startswith(".") and not HIDDEN_BY_TOOLS.fullmatch(name)
+    file = PurePath(name)
+    # A flat download puts the student's name before that of her file.
+    is_handed_in = is_archive(file) or names_a_hand_in(file) or name.lower().endswith((*SCRIPTS,))
+    is_of_macos = name.startswith("._")
+    return name.startswith(".") and is_handed_in and not is_of_macos
+
+
+def names_a_hand_in(path: PurePath) -> bool:
+    """Return whether the path is that of a script of the course, or of a challenge's program."""
+    is_challenge = _is_code(path) and bool(parse_challenge_number(str(path)))
+    return is_challenge or path.name.lower() in SCRIPTS
+
+
+def is_archive(path: PurePath) -> bool:
+    return path.suffix.lower() in known_problems.ARCHIVE_SUFFIXES
+
+
+def may_be_handed_in(member: Sequence[str], depth: int = 0) -> bool:
+    """Tell it from the parts of a member's path. The first `depth` of them may be hidden."""
+    path = PurePath(*member)
+    return not any(map(is_ignored, member[depth:])) and (names_a_hand_in(path) or is_archive(path))
+
+
+def _may_hold_a_hand_in(path: Path, top: Path) -> bool:
+    """What cannot be read may hold one too. Of a ZIP, only the names are read."""
+    if can_enter(path):
+        files = (file for file in walk(path) if not os.path.islink(file))
+        return any(_may_hold_a_hand_in(file, top) for file in files)
+    if not (os.path.isfile(path) and is_archive(path)):
+        return os.path.isdir(path) or names_a_hand_in(path.relative_to(top))
+    try:
+        with zipfile.ZipFile(path) as archive:
+            names = archive.namelist()
+    except Exception:  # A damaged ZIP raises errors of many kinds.
+        return True
+    return any(may_be_handed_in(PureWindowsPath(name).parts) for name in names)
 
 
 # ---------------------------------------------------------------- what the kit has brought
