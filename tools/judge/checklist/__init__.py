@@ -3,6 +3,8 @@
 projects.py    names the scripts, and holds those of one student
 originals.py   recognizes those that came with the kit
 download.py    reads the teacher's folder, in which a ZIP is a folder too
+unpacking.py   unpacks a ZIP member by member
+room.py        shares the limits among the ZIP files, the smallest first
 division.py    finds the projects there
 twins.py       tells which of them share a script
 runs.py        starts one script, and keeps its traffic

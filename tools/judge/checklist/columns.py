@@ -61,14 +61,14 @@ class Column(NamedTuple):
     runs_after: tuple[str, ...]  # the scripts on which the others may rely
 
     def judge(self, project: Project, observed: Observed) -> Cell:
-        present = project.scripts.keys() | project.renamed
+        present = project.scripts.keys() | project.not_run
         missing = [name for name in self.scripts if name not in present]
         if not self.needs_every_consumer and any(name in present for name in CONSUMERS):
             missing = [name for name in missing if name not in CONSUMERS]
         if missing:
             return Cell(NO, "; ".join(f"falta {name} (punto {POINTS[name]})" for name in missing))
-        if renamed := [n for n in (*self.runs_after, *self.scripts) if n in project.renamed]:
-            doubts = (f"{name} no está con ese nombre: {project.renamed[name]}" for name in renamed)
+        needed = *self.runs_after, *self.scripts
+        if doubts := [project.not_run[name] for name in needed if name in project.not_run]:
             return Cell(UNCHECKED, "; ".join(doubts))
         scripts = [name for name in self.scripts if name in present]
         return cells.make_cell(scripts, self.check(observed))

@@ -109,9 +109,9 @@ def describe(folder: Entry, entries: list[Entry], classmates: Collection[Entry] 
     unused = [file for file in files if file not in best.values() and _may_be_a_script(file)]
     for name in (name for name in SCRIPTS if name not in chosen):
         if name in best:  # It is there, so no cell may say that it is missing.
-            project.renamed[name] = f"{show([best[name].name])} {best[name].why_packed}"
+            project.not_run[name] = f"{show([best[name].name])} {best[name].why_packed}"
         elif similar := [file.name for file in unused if name in list_resembled_scripts(file.name)]:
-            project.renamed[name] = show(similar)
+            project.not_run[name] = f"{name} no está con ese nombre: {show(similar)}"
 
     remarks = project.remarks
     for whose, originals in ORIGINALS.items():

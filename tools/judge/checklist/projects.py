@@ -27,7 +27,9 @@ class Project:
 
     name: str
     scripts: dict[str, Script] = field(default_factory=dict)  # by the hand-out's name
-    renamed: dict[str, str] = field(default_factory=dict)  # the files that may be a missing script
+    not_run: dict[str, str] = field(
+        default_factory=dict
+    )  # why a script that may be there is not run
     remarks: list[str] = field(default_factory=list)  # about its files; they change no cell
     problem: str = ""  # why it has no script
 
