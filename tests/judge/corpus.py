@@ -6,6 +6,7 @@ from typing import NamedTuple
 from tests.support.checklist import checked, failing
 from tests.support.grading import write
 from tools.judge.checklist.cells import NO, UNCHECKED
+from tools.judge.checklist.grading import Row
 from tools.judge.checklist.projects import (
     ANALYTICS,
     EMAIL,
@@ -36,7 +37,7 @@ class Case(NamedTuple):
     without: tuple[str, ...] = ()  # scripts
 
 
-def check(url: str, folder: Path, case: Case) -> None:
+def write_project(folder: Path, case: Case) -> None:
     source = Path(__file__).with_name("plain_project.py").read_text("utf-8")
     for old, new in case.edits:
         assert source.count(old) == 1, old
@@ -46,10 +47,15 @@ def check(url: str, folder: Path, case: Case) -> None:
         folder, {name: files[name] for name in files.keys() - case.without} | {"curso.py": source}
     )
     write(folder, {".env": "RETRY_DELAYS=1,2,3\n"})
+
+
+def check(url: str, folder: Path, case: Case) -> Row:
+    write_project(folder, case)
     row = checked(url, folder)
     marks = {NO: case.no, UNCHECKED: case.unchecked}
     expected = {name: mark for mark, names in marks.items() for name in names.split(", ") if name}
     assert failing(row) == expected and case.words in row.as_json()["motivos"], row.list_reasons()
+    return row
 
 
 def before(text: str, *lines: str) -> tuple[str, str]:
@@ -475,7 +481,7 @@ WRONG = {
         [],
         "archivos, reintentos, DLQ",
         "ack, durables",
-        f"ack, durables (sin comprobar): {SIMULATOR} falta, y sin él no hay eventos que fallen",
+        f"reintentos, DLQ (no), ack, durables (sin comprobar): falta {SIMULATOR} (punto 4)",
         without=(SIMULATOR,),
     ),
 }

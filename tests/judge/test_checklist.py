@@ -7,6 +7,7 @@ import re
 import shutil
 import sys
 import tempfile
+import zipfile
 from contextlib import nullcontext
 from pathlib import Path
 
@@ -16,7 +17,7 @@ import pytest
 import kit as kit_py
 from terminal.urls import BrokerUrl
 from tests.support import course_project
-from tests.support.checklist import SHARED, SOLUTION, checked, edit, failing
+from tests.support.checklist import SHARED, SOLUTION, checked, edit, failing, reason_of
 from tests.support.grading import write
 from tests.support.names import queues_of
 from tests.support.paths import ROOT
@@ -71,7 +72,7 @@ def test_an_exchange_of_another_type_is_a_no_and_so_is_its_demo(kit, project):
     edit(project / SHARED, '"fanout"', '"direct"')
     row = checked(kit.url, project)
     assert row.cells["fanout"].mark == row.cells["demo"].mark == NO
-    assert "otro tipo" in row.cells["fanout"].reason
+    assert "otro tipo" in reason_of(row.cells["fanout"])
 
 
 @pytest.mark.heavy(reason="CI has quicker tests of the judge")
@@ -114,7 +115,7 @@ def test_projects_that_run_at_once_get_their_own_cells_in_order_beside_queues_th
     assert ana.cells["fanout"].mark == sol.cells["archivos"].mark == NO
     after_setup = "archivos", "ack", "durables", "reintentos", "DLQ"
     assert failing(eva) == dict.fromkeys(after_setup, UNCHECKED), eva.list_reasons()
-    assert "setup_queues (1).py" in eva.cells["durables"].reason
+    assert "setup_queues (1).py" in reason_of(eva.cells["durables"])
     assert failing(leo) == dict.fromkeys(ITEMS, UNCHECKED)
     assert queues_of(kit.with_api()) == before and kit.depth("email_queue") == 1
 
@@ -201,14 +202,14 @@ def test_on_a_busy_machine_a_script_that_has_crashed_keeps_its_own_words(
     monkeypatch.setattr("tools.judge.harness.load.MAX_PAUSE_S", -1)
     write(tmp_path / "leo", {PUBLISHER: "1 / 0"})
     cell = grading.check_project(kit.url, tmp_path / "leo").cells["nivel 2"]
-    assert cell.mark == UNCHECKED and "ZeroDivisionError" in cell.reason
+    assert cell.mark == UNCHECKED and "ZeroDivisionError" in reason_of(cell)
 
 
 @pytest.mark.slow
 @pytest.mark.any_broker
 def test_the_judge_supplies_no_script_that_a_project_imports_and_lacks(kit, tmp_path):
     write(tmp_path / "leo", {PUBLISHER: "import setup_queues"})
-    assert "No module named" in checked(kit.url, tmp_path / "leo").cells["nivel 2"].reason
+    assert "No module named" in reason_of(checked(kit.url, tmp_path / "leo").cells["nivel 2"])
 
 
 @pytest.mark.slow
@@ -315,6 +316,73 @@ def test_a_table_with_a_teachers_mark_stays_also_after_a_move(checklist, tmp_pat
         assert checklist(table=name) == 2 and (tmp_path / name).read_bytes() == marked
 
 
+def test_reports_replace_no_file_and_are_refused_before_a_row_is_made(checklist, tmp_path, capsys):
+    write(tmp_path, {"informes.zip": "míos"})
+    for name in "informes.zip", "entregas", "notas.csv":
+        assert checklist(f"--reports={tmp_path / name}") == 2
+    assert checklist(f"--reports={tmp_path / 'falta' / 'informes.zip'}") == 78
+    assert (tmp_path / "informes.zip").read_text("utf-8") == "míos"
+    assert not (tmp_path / "notas.csv").exists() and "motivos" not in capsys.readouterr().out
+
+
+def test_with_several_rows_the_screen_says_how_to_get_a_report(checklist, tmp_path, capsys):
+    assert checklist() == 0 and "sin copias antiguas" in " ".join(capsys.readouterr().out.split())
+    assert not (tmp_path / ".state" / "informe.txt").exists()
+
+
+@pytest.mark.slow
+@pytest.mark.any_broker
+def test_each_student_gets_her_own_output_and_nothing_of_the_class(
+    checklist, kit, tmp_path, monkeypatch, capsys
+):
+    monkeypatch.setattr(brokers, "open_broker", lambda *_: nullcontext(kit.url))
+    monkeypatch.setenv("CLAVE_DEL_PROFE", "luna-7")
+    script = (
+        "import os\n"
+        + "print('sí', os.listdir(), __file__)\n" * 8
+        + "for each in os.environ.items(): print(each)"
+    )
+    names = "Íñigo_5_assignsubmission_file", "Zoë_2_assignsubmission_file"
+    write(tmp_path / "entregas", {f"{name}/{SETUP}": script for name in names} | {SETUP: script})
+    assert checklist(f"--reports={tmp_path / 'informes.zip'}") == 0
+    with zipfile.ZipFile(tmp_path / "informes.zip") as archive:
+        assert archive.namelist() == [f"{name}_informe.txt" for name in names]
+        report = archive.read(f"{names[0]}_informe.txt").decode("utf-8-sig")
+    assert f"$ python {SETUP}\n│ sí ['{SETUP}'] .{os.sep}{SETUP}\n" in report
+    assert "[terminó con el código 0]" in report and "igual que en" in (
+        tmp_path / "notas.csv"
+    ).read_text("utf-8")
+    for words in "Zoë", "igual que", "luna-7", "guest:guest", "kit-judge-", os.environ["PATH"]:
+        assert words not in report
+    assert capsys.readouterr().out.partition("Sin informe")[2].split()[-6:] == [
+        "-",
+        ".",
+        "-",
+        "=eva",
+        "-",
+        "leo.zip",
+    ]
+
+
+@pytest.mark.slow
+@pytest.mark.any_broker
+def test_one_project_has_its_cause_on_the_screen_and_its_report_in_a_file(
+    checklist, kit, tmp_path, monkeypatch, capsys
+):
+    monkeypatch.setattr(brokers, "open_broker", lambda *_: nullcontext(kit.url))
+    asks = "try: input('Elige: ')\nexcept EOFError: print('nadie'); print('adiós', end='')"
+    write(tmp_path, {f"ana/{PUBLISHER}": asks, f"ana/{SETUP}": "", ".state/informe.txt": "mío"})
+    assert checklist(download="ana") == 0
+    screen = capsys.readouterr().out
+    assert (
+        screen.count("│ Elige: nadie\n    │ adiós\n") == 1
+        and str(tmp_path / ".state" / "informe.txt") in screen
+    )
+    report = (tmp_path / ".state" / "informe.txt").read_text("utf-8-sig")
+    assert f"$ python {SETUP}\n[no imprimió nada]\n" in report and "--nombre Marta" in report
+    assert (tmp_path / ".state" / "informe.txt.orig").read_text("utf-8") == "mío"
+
+
 @pytest.mark.parametrize("flag", ["--course", "--no-course", "--challenge=1", "--command=node"])
 def test_a_flag_of_the_challenges_is_refused(checklist, tmp_path, flag):
     assert checklist(flag) == 2 and not (tmp_path / "notas.csv").exists()
@@ -328,6 +396,7 @@ def test_ctrl_c_leaves_the_rows_so_far_and_no_process_or_temporary_file(server, 
     edit(project / EMAIL, "import rabbit", f"import rabbit; {note_pid}")
     download = shutil.make_archive(str(project.parent), "zip", project.parent)
     words = "grade", download, "--checklist", f"--csv={tmp_path / 'notas.csv'}"
+    words += (f"--reports={tmp_path / 'informes.zip'}",)
     with tempfile.TemporaryDirectory() as temporary:
         environment = os.environ | {"TMPDIR": temporary}
         running = Running(
@@ -345,4 +414,5 @@ def test_ctrl_c_leaves_the_rows_so_far_and_no_process_or_temporary_file(server, 
     assert [row["estudiante"] for row in rows] == ["alba", "zoe"]
     assert re.search(r"El juez usa RabbitMQ \d", running.text())
     assert "motivos de alba" in running.text() and not (tmp_path / "notas.csv").exists()
+    assert not (tmp_path / "informes.zip").exists()
     assert not Path("/proc", pid_file.read_text()).exists()

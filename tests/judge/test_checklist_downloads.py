@@ -6,10 +6,11 @@ import re
 import pytest
 
 from tests.judge.downloads import copy_of_the_kit, counts_of, program, rows_of, scripts, zipped
-from tests.support.checklist import SOLUTION
+from tests.support.checklist import SOLUTION, reason_of
 from tests.support.paths import ROOT
 from tools.judge.checklist import columns, download, originals, room
-from tools.judge.checklist.cells import NO, UNCHECKED
+from tools.judge.checklist.causes import list_causes
+from tools.judge.checklist.cells import UNCHECKED
 from tools.judge.checklist.demos import Observed
 from tools.judge.checklist.division import NO_SCRIPTS, find_projects
 from tools.judge.checklist.projects import EMAIL, PUBLISHER, READER, SCRIPTS, SETUP, SIMULATOR
@@ -211,8 +212,9 @@ def test_a_script_under_another_name_is_not_run_and_its_cells_name_the_file(rows
     assert {*row.scripts} == present and f"no se ejecutó: {other}" in row.remarks
     of_email = [column for column in columns.COLUMNS if EMAIL in column.scripts]
     cells = {column.name: column.judge(row, Observed()) for column in of_email}
-    assert cells.pop("archivos") == cells.pop("DLQ") == (NO, f"falta {READER} (punto 7)")
-    assert all(cell.mark == UNCHECKED and other in cell.reason for cell in cells.values())
+    [cause] = list_causes({name: cells.pop(name) for name in ("archivos", "DLQ")})
+    assert cause.describe() == f"archivos, DLQ (no): falta {READER} (punto 7)"
+    assert all(cell.mark == UNCHECKED and other in reason_of(cell) for cell in cells.values())
 
 
 # ---------------------------------------------------------------- ZIP

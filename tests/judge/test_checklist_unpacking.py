@@ -5,6 +5,7 @@ import zipfile
 import pytest
 
 from tests.judge.downloads import counts_of, program, rows_of, scripts, zipped
+from tests.support.checklist import reason_of
 from tools.judge.checklist import columns, download, room
 from tools.judge.checklist.cells import UNCHECKED
 from tools.judge.checklist.demos import Observed
@@ -79,7 +80,9 @@ def test_a_damaged_script_is_not_missing_and_no_older_one_runs_for_it(rows_of):
     ana = rows_of(damaged(CLASS | {f"ana/{SETUP}": "BAD"} | scripts("ana/antes/", [SETUP])))["ana"]
     assert {*ana.scripts} == {*SCRIPTS} - {SETUP}
     cells = [each.judge(ana, Observed()) for each in columns.COLUMNS if SETUP in each.scripts]
-    assert {(cell.mark, DAMAGED_MEMBER in cell.reason) for cell in cells} == {(UNCHECKED, True)}
+    assert {(cell.mark, "está dañado dentro de su ZIP" in reason_of(cell)) for cell in cells} == {
+        (UNCHECKED, True)
+    }
 
 
 def test_a_student_whose_only_script_is_damaged_is_not_said_to_have_none(rows_of):

@@ -9,7 +9,7 @@ import pytest
 from tests.support import repetitions
 from tests.support.paths import ROOT
 from tools.judge.checklist import grading
-from tools.judge.checklist.cells import YES
+from tools.judge.checklist.cells import YES, Cell
 
 SOLUTION = ROOT / "soluciones" / "proyecto"
 SHARED = "rabbit.py"
@@ -26,6 +26,10 @@ def checked(url: str, folder: Path) -> grading.Row:
 
 def failing(row: grading.Row) -> dict[str, str]:
     return {item: cell.mark for item, cell in row.cells.items() if cell.mark != YES}
+
+
+def reason_of(cell: Cell) -> str:
+    return "; ".join(finding.what for finding in cell.findings)
 
 
 def edit(file: Path, old: str, new: str) -> None:

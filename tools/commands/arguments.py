@@ -166,6 +166,12 @@ def add_grade_flags(parser: KitArgumentParser) -> None:
         help="de una carpeta o un ZIP: ejecuta el proyecto de cada estudiante, y dice en una fila"
         " qué puntos del enunciado cumple",
     )
+    parser.add_argument(
+        "--reports",
+        type=Path,
+        metavar="ARCHIVO.zip",
+        help="con --checklist: un ZIP nuevo, con un informe para cada estudiante",
+    )
     add_course_flag(parser, "con los retos")
     parser.add_argument("--json", action="store_true", help="el veredicto, como un JSON por línea")
 

@@ -47,6 +47,8 @@ NO_OWN_ROW = {
 def run(arguments: Namespace) -> int:
     if arguments.checklist:
         return grade_checklist.run(arguments, RESULTS_FOLDER)
+    if arguments.reports:
+        wrong_usage("--reports va con --checklist")
     return main(
         arguments.file,
         arguments.program,

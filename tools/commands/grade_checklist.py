@@ -5,6 +5,7 @@ import os
 import textwrap
 import time
 from argparse import Namespace
+from contextlib import nullcontext
 from pathlib import Path
 
 from terminal import console
@@ -13,31 +14,37 @@ from terminal.exit_codes import EXIT_OK
 from terminal.usage import wrong_usage
 from tools.brokers import discovery
 from tools.judge import brokers
-from tools.judge.checklist import batch
+from tools.judge.checklist import batch, report, report_files
 from tools.judge.checklist.cells import UNCHECKED
 from tools.judge.checklist.division import find_projects
 from tools.judge.checklist.download import open_download
 from tools.judge.checklist.grading import COLUMNS, ITEMS, Row, is_unedited_row
 from tools.judge.checklist.projects import Project
 from tools.judge.checklist.twins import remark_on_twins
-from tools.judge.display import WIDTH
 from tools.judge.gradebook.table import ResultsCsvWriter
 from tools.judge.hand_in import guard
 
-SCREEN_WIDTH = 100
+SCREEN_WIDTH = report.WIDTH
 CELL_WIDTH = 4
 MAX_NAME_WIDTH = SCREEN_WIDTH - len("  síes") - CELL_WIDTH * len(ITEMS)
 USUAL_PROJECT_S = 35
+HOW_TO_GET_A_REPORT = (
+    "Para leer el informe de un proyecto, con lo que imprimió cada script, comprueba solo su"
+    " carpeta, sin copias antiguas ni ZIP dentro. --reports informes.zip guarda los de todos."
+)
 
 
 def run(arguments: Namespace, state: Path) -> int:
-    """`state` is the folder in which the kit records the tables that it has written."""
+    """`state` is the folder in which the kit records its tables, and saves a project's report."""
     if arguments.program or arguments.challenge or arguments.course is not None:
         wrong_usage("--checklist no va con --command, --challenge, --course ni --no-course")
     if not arguments.file:
         wrong_usage("--checklist va con una carpeta o un ZIP: un proyecto, o toda la clase")
     if not arguments.file.exists():
         wrong_usage(f"no se encuentra {arguments.file}: revisa el nombre de la carpeta o del ZIP")
+    reports = arguments.reports
+    if reports and arguments.csv and reports.resolve() == arguments.csv.resolve():
+        wrong_usage("--csv y --reports nombran el mismo archivo: da otro nombre a uno")
     guard.list_teachers_urls()  # A wrong setting ends the command here, and not in each row.
     discovery.stop_it_on_signals()  # The unpacked files are then deleted too.
     path = Path(os.path.abspath(arguments.file))
@@ -48,13 +55,29 @@ def run(arguments: Namespace, state: Path) -> int:
             wrong_usage(f"en {path} no hay ningún proyecto")
         remark_on_twins(projects)
         table = ResultsCsvWriter(arguments.csv, state, COLUMNS, is_unedited_row)
-        _check_projects(projects, table, arguments.yes)
-    if arguments.csv:
-        console.print_line(f"\nLa tabla está en {arguments.csv}.")
+        with report_files.reserve(reports) if reports else nullcontext():
+            rows = _check_projects(projects, table, arguments.yes)
+            if arguments.csv:
+                console.print_line(f"\nLa tabla está en {arguments.csv}.")
+            _hand_back(rows, reports, state)
     return EXIT_OK
 
 
-def _check_projects(projects: list[Project], table: ResultsCsvWriter, yes: bool) -> None:
+def _hand_back(rows: list[Row], reports: Path | None, state: Path) -> None:
+    if reports:
+        without = report_files.save_reports(rows, reports)
+        console.print_line(f"\nInformes en {reports}: {len(rows) - len(without)}.")
+        if without:
+            console.print_line("Sin informe, porque no se ejecutaron o contienen otras filas:")
+            console.print_line("\n".join(report.itemize(without)))
+    elif rows[1:]:
+        console.print_line("\n" + textwrap.fill(HOW_TO_GET_A_REPORT, SCREEN_WIDTH))
+    elif rows[0].transcripts:
+        file = report_files.save_report(rows[0], state)
+        console.print_line(f"\nEl informe, con lo que imprimió cada script, está en {file}")
+
+
+def _check_projects(projects: list[Project], table: ResultsCsvWriter, yes: bool) -> list[Row]:
     rows: list[Row] = []
 
     def on_row(row: Row) -> None:
@@ -75,6 +98,8 @@ def _check_projects(projects: list[Project], table: ResultsCsvWriter, yes: bool)
             batch.check_class(broker, projects, on_row, progress.print_count, progress.print_step)
         finally:  # Ctrl-C leaves the rows so far on the screen too.
             _print_table(rows)
+            _print_reasons(rows, with_output=len(projects) == 1)
+    return rows
 
 
 class _Progress:
@@ -103,7 +128,7 @@ class _Progress:
 
 
 def _print_table(rows: list[Row]) -> None:
-    """Each column's name has a line of its own, and the reasons go below the table."""
+    """Each column's name has a line of its own."""
     if not rows:
         return
     names = [console.clean(row.student) for row in rows]
@@ -124,10 +149,14 @@ def _print_table(rows: list[Row]) -> None:
         marks = [row.cells[item].mark.replace(UNCHECKED, "?") for item in ITEMS]
         print_cells(name, [*marks, str(row.as_json()["síes"])])
     console.print_line(f"«?» es «{UNCHECKED}».")
-    for name, row in zip(names, rows, strict=True):
-        if reasons := row.list_reasons():
-            console.print_line("\n" + textwrap.fill(f"{COLUMNS[-1]} de {name}:", SCREEN_WIDTH))
-        for reason in map(console.clean, reasons):
-            console.print_line(
-                textwrap.fill(reason, WIDTH, initial_indent="  - ", subsequent_indent="    ")
-            )
+
+
+def _print_reasons(rows: list[Row], with_output: bool) -> None:
+    for row in rows:
+        if with_output:
+            lines = [*report.explain_causes(row), *report.itemize(row.remarks)]
+        else:
+            lines = [*report.itemize(row.list_reasons())]
+        if lines:
+            title = f"{COLUMNS[-1]} de {console.clean(row.student)}:"
+            console.print_line("\n".join(["", textwrap.fill(title, SCREEN_WIDTH), *lines]))

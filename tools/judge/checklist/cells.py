@@ -8,19 +8,24 @@ from collections.abc import Collection, Iterable, Iterator
 from typing import NamedTuple
 
 from tools.judge.checklist.runs import Run
+from tools.judge.checklist.transcripts import Transcript
 
 YES, NO, UNCHECKED = "sí", "no", "sin comprobar"
 
 
-class Cell(NamedTuple):
-    mark: str
-    reason: str = ""
-
-
 class Finding(NamedTuple):
     mark: str
-    script: str
+    script: str  # "" if `what` is a whole sentence
     what: str = ""  # The rest of a sentence that begins with the script's name
+    point: int = 0  # of the hand-out, if the script has broken one
+    refusal: str = ""  # the broker's reply that has stopped the script
+    queue: str = ""  # whose declaration it has refused
+    transcript: Transcript | None = None  # only if the wire does not show why it happened
+
+
+class Cell(NamedTuple):
+    mark: str
+    findings: tuple[Finding, ...] = ()  # its reasons
 
 
 type Findings = Iterator[Finding]
@@ -33,23 +38,31 @@ def seen(run: Run) -> Finding:
 
 def fault(run: Run, what: str, point: int) -> Finding:
     """The script has done something that this point of the hand-out forbids."""
-    return Finding(NO, run.name, f"{what} (punto {point})")
+    return Finding(NO, run.name, what, point)
+
+
+def unexplained_fault(run: Run, what: str, point: int) -> Finding:
+    """The script has broken this point, and only its output may say why."""
+    return fault(run, what, point)._replace(transcript=run.transcript)
 
 
 def omission(run: Run, what: str, point: int) -> Finding:
     """The script has not done something that this point asks for, perhaps for another cause."""
     finding = doubt(run, what)
-    return finding if run.doubt else fault(run, finding.what, point)
+    return finding if run.doubt else finding._replace(mark=NO, point=point)
 
 
 def doubt(run: Run, what: str) -> Finding:
     """The judge could not see what the column asks for."""
     answer = run.refusal and f", y el broker le contestó {run.refusal}"
-    return Finding(UNCHECKED, run.name, run.doubt or what + answer)
+    finding = Finding(UNCHECKED, run.name, run.doubt or what + answer)
+    if run.is_stopped_by_refusal and not run.doubt:
+        return finding._replace(refusal=run.refusal, queue=run.refused_queue)
+    return finding if run.has_crashed else finding._replace(transcript=run.transcript)
 
 
 def make_cell(scripts: Iterable[str], findings: Iterable[Finding]) -> Cell:
-    """Return the worst mark, with the first reason of each script that has it."""
+    """Return the worst mark, with the first finding of each script that has it."""
     found = [*findings]
     if all(each.mark == YES for each in found):  # Any other finding explains more than this.
         approved = {each.script for each in found}
@@ -59,19 +72,13 @@ def make_cell(scripts: Iterable[str], findings: Iterable[Finding]) -> Cell:
             if name not in approved
         ]
     for mark in NO, UNCHECKED:
-        reasons: dict[str, str] = {}
+        first: dict[str, Finding] = {}
         for finding in found:
             if finding.mark == mark:
-                reasons.setdefault(finding.script, finding.what)
-        if reasons:
-            return Cell(mark, "; ".join(_group_by_reason(reasons)))
+                first.setdefault(finding.script, finding)
+        if first:
+            return Cell(mark, tuple(first.values()))
     return Cell(YES)
-
-
-def _group_by_reason(reasons: dict[str, str]) -> Iterator[str]:
-    for what in dict.fromkeys(reasons.values()):
-        names = [name for name in reasons if reasons[name] == what]
-        yield f"{join(names)}: cada uno {what}" if names[1:] else f"{names[0]} {what}"
 
 
 def join(words: Collection[str]) -> str:

@@ -1,6 +1,6 @@
 """The columns of the checklist. Each checks points of the hand-out, for each script that they name.
 
-The hand-out is in docs/docentes/guia-docente.md, and its table says what each «sí» means.
+The hand-out is docs/estudiantes/proyecto.md. docs/docentes/guia-docente.md says what a «sí» means.
 """
 
 from collections import Counter
@@ -22,6 +22,7 @@ from tools.judge.checklist.cells import (
     fault,
     omission,
     seen,
+    unexplained_fault,
 )
 from tools.judge.checklist.demos import FAILING_EVENTS, LEVELS, Observed, Record, list_dead_letters
 from tools.judge.checklist.projects import (
@@ -47,6 +48,8 @@ from tools.wire.events import (
 
 JITTER = 0.2  # A wait may differ from the hand-out's by this share.
 ANSWERS = Basic.Ack.INDEX, Basic.Nack.INDEX, Basic.Reject.INDEX
+SILENT = f"recibió un evento, y no dio su ack en {WORK_S} s"
+UNFINISHED = "no había acabado con un evento"
 POINTS = {PUBLISHER: 1, **dict.fromkeys(CONSUMERS, 2), SETUP: 3, SIMULATOR: 4, READER: 7}
 
 type Check = Callable[[Observed], Findings]
@@ -66,10 +69,11 @@ class Column(NamedTuple):
         if not self.needs_every_consumer and any(name in present for name in CONSUMERS):
             missing = [name for name in missing if name not in CONSUMERS]
         if missing:
-            return Cell(NO, "; ".join(f"falta {name} (punto {POINTS[name]})" for name in missing))
+            absences = (Finding(NO, "", f"falta {name}", POINTS[name]) for name in missing)
+            return Cell(NO, tuple(absences))
         needed = *self.runs_after, *self.scripts
         if doubts := [project.not_run[name] for name in needed if name in project.not_run]:
-            return Cell(UNCHECKED, "; ".join(doubts))
+            return Cell(UNCHECKED, tuple(Finding(UNCHECKED, "", what) for what in doubts))
         scripts = [name for name in self.scripts if name in present]
         return cells.make_cell(scripts, self.check(observed))
 
@@ -117,13 +121,13 @@ def _demo(observed: Observed) -> Findings:
             yield fault(run, f"lee de {shared}, como otro consumidor: se reparten los eventos", 2)
         elif run.queues and not (run.queues & declared and bound & {*run.queues, ""}):
             yield fault(run, "no declara y enlaza su propia cola", 2)
-        elif _fails_a_good_event(run.name, observed):
-            yield fault(run, "trata como fallido un evento del publicador", 2)
+        elif failing := _find_run_that_fails_a_good_event(run.name, observed):
+            yield unexplained_fault(failing, "trata como fallido un evento del publicador", 2)
         elif publisher.events:
             yield _check_has_received(run, observed)
 
 
-def _fails_a_good_event(consumer: str, observed: Observed) -> bool:
+def _find_run_that_fails_a_good_event(consumer: str, observed: Observed) -> Run | None:
     """Without setup_queues.py, a failure's copy may reach no queue. Its address still tells."""
     failures = {
         move.address
@@ -138,8 +142,8 @@ def _fails_a_good_event(consumer: str, observed: Observed) -> bool:
         first = {each.original.body: each for each in record.attempts_from(PUBLISHER, run)[::-1]}
         for move in (move for each in first.values() for move in each.moves):
             if move.is_for_failure or (not move.queues and move.address in failures):
-                return True
-    return False
+                return run
+    return None
 
 
 def _check_has_received(consumer: Run, observed: Observed) -> Finding:
@@ -207,7 +211,8 @@ def _check_after_cut(publisher: Run) -> Finding:
     if any(each.connection != first.connection for each in later):
         return seen(publisher) if confirms else doubt(publisher, "no obtuvo otra confirmación")
     if publisher.ended_by_itself:
-        return fault(publisher, "no envió el evento otra vez al cortarse su confirmación", 1)
+        what = "no envió el evento otra vez al cortarse su confirmación"
+        return unexplained_fault(publisher, what, 1)
     return doubt(publisher, "aún no había enviado el evento otra vez")
 
 
@@ -267,7 +272,7 @@ def _acks(observed: Observed) -> Findings:
                 elif copy.is_before_ack is None and not run.is_record_full:
                     yield doubt(run, "copia por otra conexión, y no se ve que el ack vaya después")
             if any(each.is_unacked for each in attempts) and not run.is_record_full:
-                yield _check_silence(run, "recibió un evento, y no dio su ack", 2)
+                yield _check_silence(run, 2)
     yield from _check_failure_is_answered(observed.failing)
 
 
@@ -351,17 +356,23 @@ def _explain_no_failure(consumer: Run, record: Record, what: str) -> Finding:
     simulators = record.runs_of(SIMULATOR)
     sent = (each for run in simulators for each in run.events)
     if consumer.doubt or consumer.refusal or any(map(_is_to_exchange, sent)):
-        return doubt(consumer, what)
+        return _doubt_of_consumer(consumer, record, what)
     if simulators:
         return doubt(simulators[0], f"no publicó en {EXCHANGE} ningún evento que falle")
-    return Finding(UNCHECKED, SIMULATOR, "falta, y sin él no hay eventos que fallen")
+    return Finding(UNCHECKED, "", f"falta {SIMULATOR}")
 
 
-def _check_silence(consumer: Run, what: str, point: int) -> Finding:
+def _check_silence(consumer: Run, point: int) -> Finding:
     """A consumer that holds an event has forgotten it, has crashed, or is still working."""
     if consumer.silent_s < WORK_S:
-        return doubt(consumer, "no había acabado con un evento")
-    return omission(consumer, f"{what} en {WORK_S} s", point)
+        return doubt(consumer, UNFINISHED)
+    return omission(consumer, SILENT, point)
+
+
+def _doubt_of_consumer(consumer: Run, record: Record, what: str) -> Finding:
+    """If it has fallen silent with an event, that is the cause of whatever it has not done."""
+    holds_event = any(each.is_unacked for each in record.attempts[consumer])
+    return doubt(consumer, SILENT if holds_event and consumer.silent_s >= WORK_S else what)
 
 
 def _list_copies(consumer: Run, record: Record) -> list[Move]:
@@ -434,9 +445,9 @@ def _check_retry(last: Attempt) -> Findings:
     if any(move.waits and not move.queues for move in last.moves):
         yield fault(last.run, "hace esperar un reintento que no vuelve a su cola", 5)
     elif last.is_open:
-        yield _check_silence(last.run, "no llevó un evento que falla a una cola de espera", 5)
+        yield _check_silence(last.run, 5)
     elif not waits:
-        yield fault(last.run, "no reintenta un evento que debe fallar", 5)
+        yield unexplained_fault(last.run, "no reintenta un evento que debe fallar", 5)
     if all(waits) and waits and not (are_right and _is_number_of_waits_right(last, len(waits))):
         listed = cells.join([f"{wait:g}" for wait in waits[: len(WAITS_S) + 1]])
         hint = ": un TTL se da en milisegundos" if max(waits) < 1 else ""
@@ -467,7 +478,7 @@ def _dead_letters(observed: Observed) -> Findings:
 def _check_end(last: Attempt) -> Findings:
     queues = {name for move in last.moves for name in move.queues}
     if last.has_ended and not last.moves:
-        yield fault(last.run, "da por bueno un evento que debe fallar siempre", 4)
+        yield unexplained_fault(last.run, "da por bueno un evento que debe fallar siempre", 4)
     elif last.has_ended and DEAD_LETTER_QUEUE not in queues:
         end = f"deja en {cells.join(sorted(queues))}" if queues else "pierde"
         yield fault(last.run, f"{end} un evento que debe ir a {DEAD_LETTER_QUEUE}", 5)
@@ -528,7 +539,7 @@ def _check_each_failure(record: Record, check: Callable[[Attempt], Findings]) ->
         if not lasts:
             yield _explain_no_failure(run, record, f"no recibió los eventos de {SIMULATOR}")
         elif sent - Counter(each.original.body for each in lasts if each.has_ended):
-            yield doubt(run, "no había acabado con un evento que falla")
+            yield _doubt_of_consumer(run, record, UNFINISHED)
         else:
             yield seen(run)
 

@@ -107,7 +107,7 @@ def play(url: str, project: Project, watcher: Watcher) -> Observed:
         return "--level", str(level), "--nombre", user, "--email", f"{user.lower()}@eco.com"
 
     watcher.on_step("la demo de publicar, con los niveles 1, 2 y 3")
-    with Demo(url, project, watcher) as demo:
+    with Demo(url, project, watcher, f"La demo de publicar, sin {SETUP}") as demo:
         consumers = demo.listen(*CONSUMERS)
         if PUBLISHER in project.scripts:
             for level in LEVELS:
@@ -118,7 +118,7 @@ def play(url: str, project: Project, watcher: Watcher) -> Observed:
         demo.conclude()
 
     watcher.on_step("la demo de reintentos: un evento espera a los consumidores")
-    with Demo(url, project, watcher) as demo:
+    with Demo(url, project, watcher, "La demo de reintentos, con el broker vacío otra vez") as demo:
         demo.finish(SETUP)
         observed.after_setup = demo.sandbox.declared.build_topology()
         demo.finish(PUBLISHER, *flags_of(2))
@@ -158,6 +158,7 @@ def _cut_confirm(publisher: Run) -> bool:
     if breakpoint.caught.is_set() and publisher.events:
         was_waiting = not wait_until(has_left, HOLD_S)
         publisher.proxy.cut_connections()
+        publisher.transcript.ending = "el juez cortó su conexión antes de la confirmación; "
         publisher.wait()
     publisher.stop()
     return was_waiting

@@ -109,7 +109,9 @@ def describe(folder: Entry, entries: list[Entry], classmates: Collection[Entry] 
     unused = [file for file in files if file not in best.values() and _may_be_a_script(file)]
     for name in (name for name in SCRIPTS if name not in chosen):
         if name in best:  # It is there, so no cell may say that it is missing.
-            project.not_run[name] = f"{show([best[name].name])} {best[name].why_packed}"
+            project.not_run[name] = (
+                f"{show([best[name].name])} {_drop_advice(best[name].why_packed)}"
+            )
         elif similar := [file.name for file in unused if name in list_resembled_scripts(file.name)]:
             project.not_run[name] = f"{name} no está con ese nombre: {show(similar)}"
 
@@ -123,6 +125,7 @@ def describe(folder: Entry, entries: list[Entry], classmates: Collection[Entry] 
             remarks.append(f"en la subcarpeta {show([parent])}: {name_scripts(names)}")
     if unused:
         remarks.append(f"no se ejecutó: {show(file.name for file in unused)}")
+    project.own_remarks += remarks  # The following ones may name a classmate.
     if others := [*_list_without_scripts(entries, classmates)]:
         remarks.append(f"sin scripts: {show(entry.name for entry in others)}")
     if archives := [name for file in files for name in file.also_in]:
@@ -136,7 +139,15 @@ def describe(folder: Entry, entries: list[Entry], classmates: Collection[Entry] 
     remarks += _tell([*unread, *notes], show)
     if not chosen:
         project.problem = NO_SCRIPTS + (" con su nombre exacto" if unused else USE_PLAIN_GRADE)
+    homes = {file.name.parent for file in chosen.values()}
+    own = [note for note in (*unread, *notes) if homes.intersection(note.name.parents)]
+    project.own_remarks += _tell([Note(name, _drop_advice(text)) for name, text in own], show)
     return project
+
+
+def _drop_advice(trouble: str) -> str:
+    """What follows its colon is for the teacher."""
+    return trouble.partition(": ")[0]
 
 
 def _tell(notes: list[Note], show: Callable[[Iterable[PurePosixPath]], str]) -> Iterator[str]:

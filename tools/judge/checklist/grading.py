@@ -5,10 +5,12 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from tools.judge.checklist import columns, demos, division, projects
-from tools.judge.checklist.cells import NO, UNCHECKED, YES, Cell
+from tools.judge.checklist.causes import list_causes
+from tools.judge.checklist.cells import NO, UNCHECKED, YES, Cell, Finding
 from tools.judge.checklist.download import open_download
 from tools.judge.checklist.projects import Project
-from tools.judge.checklist.runs import TIMEOUT_S, Watcher
+from tools.judge.checklist.runs import TIMEOUT_S, Run, Watcher
+from tools.judge.checklist.transcripts import Transcript
 
 ITEMS = tuple(column.name for column in columns.COLUMNS)
 COLUMNS = "estudiante", *ITEMS, "síes", UNCHECKED, "motivos"
@@ -18,19 +20,13 @@ COLUMNS = "estudiante", *ITEMS, "síes", UNCHECKED, "motivos"
 class Row:
     student: str
     cells: dict[str, Cell] = field(default_factory=dict)
-    remarks: list[str] = field(default_factory=list)
+    remarks: list[str] = field(default_factory=list)  # for the teacher
+    own_remarks: list[str] = field(default_factory=list)  # for the student
+    transcripts: list[Transcript] = field(default_factory=list)  # Without any, it has no report.
 
     def list_reasons(self) -> list[str]:
-        """Return a sentence for each cell that is no «sí», and the remarks."""
-        by_cell: dict[Cell, list[str]] = {}
-        for item in ITEMS:
-            by_cell.setdefault(self.cells[item], []).append(item)
-        sentences = [
-            f"{', '.join(named)} ({cell.mark}): {cell.reason}"
-            for cell, named in by_cell.items()
-            if cell.mark != YES
-        ]
-        return [*sentences, *dict.fromkeys(self.remarks)]
+        """Return a sentence for each cause of a cell that is no «sí», and the remarks."""
+        return [*(cause.describe() for cause in list_causes(self.cells)), *self.remarks]
 
     def as_json(self) -> dict[str, str | int]:
         marks = [self.cells[item].mark for item in ITEMS]
@@ -59,15 +55,18 @@ def make_row(url: str, project: Project, watcher: Watcher) -> Row:
         if project.scripts:
             observed = demos.play(url, project, watcher)
             cells = {column.name: column.judge(project, observed) for column in columns.COLUMNS}
-            return Row(project.name, cells, [*project.remarks, *_list_remarks(observed)])
+            runs = [run for record in observed for run in record.runs]
+            of_runs = dict.fromkeys(_list_remarks(runs))
+            remarks = [*project.remarks, *of_runs], [*project.own_remarks, *of_runs]
+            return Row(project.name, cells, *remarks, [run.transcript for run in runs])
     except Exception as error:
         reason = f"el juez falló con él ({type(error).__name__}: {error}): repite el comando"
-    return Row(project.name, dict.fromkeys(ITEMS, Cell(UNCHECKED, reason)), project.remarks)
+    cell = Cell(UNCHECKED, (Finding(UNCHECKED, "", reason),))
+    return Row(project.name, dict.fromkeys(ITEMS, cell), project.remarks)
 
 
-def _list_remarks(observed: demos.Observed) -> Iterator[str]:
-    """Yield what a teacher should know of the runs, although it changes no cell."""
-    runs = [run for record in observed for run in record.runs]
+def _list_remarks(runs: list[Run]) -> Iterator[str]:
+    """Yield what is worth knowing of the runs, although it changes no cell."""
     for run in runs:
         if run.was_stopped:
             yield f"{run.name} no terminó en {TIMEOUT_S} s, y el juez lo detuvo"

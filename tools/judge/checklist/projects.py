@@ -31,6 +31,7 @@ class Project:
         default_factory=dict
     )  # why a script that may be there is not run
     remarks: list[str] = field(default_factory=list)  # about its files; they change no cell
+    own_remarks: list[str] = field(default_factory=list)  # those that its student may read
     problem: str = ""  # why it has no script
 
 

@@ -10,6 +10,7 @@ import time
 from collections.abc import Callable, Collection
 from contextlib import ExitStack, closing
 from dataclasses import dataclass, field
+from itertools import takewhile
 from pathlib import Path
 from typing import Any
 
@@ -20,6 +21,7 @@ from common.plumbing.parameters import parameters
 from terminal.urls import masked
 from tools.brokers.control.sync_channel import SyncChannel
 from tools.judge.checklist.projects import Project
+from tools.judge.checklist.transcripts import Transcript
 from tools.judge.hand_in.guard import Guard
 from tools.judge.hand_in.isolation import IsolatedCopy
 from tools.judge.hand_in.launches import list_launches
@@ -31,6 +33,7 @@ from tools.wire.events import (
     ConsumerStarted,
     Delivered,
     Published,
+    RequestRefused,
     Settled,
     TopologyChanged,
     WireEvent,
@@ -85,8 +88,15 @@ class Run:
         launch = list_launches(*demo.scripts[name])[0]
         launch = launch._replace(unwanted=frozenset(), gets_kits_scripts=False)
         self._copy = copy = IsolatedCopy([sys.executable], launch, work, variables, self._guard)
+        command = " ".join(["python", launch.file.name, *flags])
+        self.transcript = Transcript(demo.title, command, copy.name_paths())
         self.program = ProgramUnderTest(
-            [*copy.command, *flags], copy.folder, copy.environment, self.on_message, inherits=False
+            [*copy.command, *flags],
+            copy.folder,
+            copy.environment,
+            self.on_message,
+            inherits=False,
+            on_line=self.transcript.add,
         )
 
     def on_request(self, request: Any) -> None:
@@ -147,6 +157,7 @@ class Run:
             self.ended_by_itself = self.has_ended and not self.was_stopped
             self.silent_s = time.monotonic() - self.active_at
             self.doubt = self._explain_doubt()
+            self.transcript.ending += self._describe_ending()
             self.fixed_address_warning = self._guard.warn_of_fixed_address()
             self.chose_other_exchange_type = bool(self._copy.warn_of_exchange_type())
             self.module_from_above = self._copy.find_module_from_above()
@@ -154,6 +165,13 @@ class Run:
     @property
     def has_crashed(self) -> bool:
         return self.ended_by_itself and bool(self.program.exit_code)
+
+    def _describe_ending(self) -> str:
+        if self.ended_by_itself:
+            return f"terminó con el código {self.program.exit_code}"
+        if self.was_stopped:
+            return f"no terminó en {TIMEOUT_S} s, y el juez lo detuvo"
+        return "seguía en marcha al acabar la demo"
 
     def _explain_doubt(self) -> str:
         if refused := self._guard.explain_refusal():
@@ -176,19 +194,34 @@ class Run:
         not_found = self.proxy.recovery.pending
         return self.proxy.refusal or (not_found.text if not_found else "")
 
+    @property
+    def refused_queue(self) -> str:
+        """The queue of the latest refusal, if that was of its declaration."""
+        declarations = [each.declaration for each in self.saw(RequestRefused)]
+        return declarations[-1].queue if declarations and declarations[-1] else ""
+
+    @property
+    def is_stopped_by_refusal(self) -> bool:
+        """Whether it has consumed nothing since. A script that only probes goes on."""
+        later = takewhile(lambda each: not isinstance(each, RequestRefused), self.traffic[::-1])
+        has_gone_on = any(isinstance(each, ConsumerStarted | Delivered | Settled) for each in later)
+        return bool(self.refusal) and not has_gone_on
+
     def _quote_last_words(self) -> str:
-        """The output is quoted for the teacher, and decides nothing."""
+        """The output decides nothing."""
         if self.has_ended:
             self.program.drain_output()
-        words = masked(find_last_words(self.program.last_output_lines()))[:MAX_QUOTED]
+        last = find_last_words(self.program.last_output_lines())
+        words = self.transcript.clean(masked(last))[:MAX_QUOTED]
         return words and f" (lo último que imprimió: «{words}»)"
 
 
 class Demo(ExitStack):
     """One demo, which begins on an empty broker. Leaving its block ends all its scripts."""
 
-    def __init__(self, url: str, project: Project, watcher: Watcher) -> None:
+    def __init__(self, url: str, project: Project, watcher: Watcher, title: str) -> None:
         super().__init__()
+        self.title = title
         self.scripts = project.scripts
         self._stop = watcher.stop
         self.runs: list[Run] = []
@@ -200,6 +233,7 @@ class Demo(ExitStack):
     def prepare(self, name: str, *flags: str) -> Run:
         work = tempfile.TemporaryDirectory(prefix="kit-judge-", ignore_cleanup_errors=True)
         run = Run(self, name, [*flags], Path(self.enter_context(work)))
+        self.callback(run.program.drain_output)
         self.callback(run.program.kill_and_wait)
         self.runs.append(run)
         return run

@@ -51,7 +51,7 @@ class ResultsCsvWriter:
         self._columns = columns
         self._is_unedited_row = is_unedited_row
         if path:
-            with _translate_os_errors(path):
+            with translate_os_errors(path):
                 self._check_writable(path)
 
     def _check_writable(self, path: Path) -> None:
@@ -94,7 +94,7 @@ class ResultsCsvWriter:
             console.print_line(f"La tabla anterior se conserva en {backup}.")
 
     def __enter__(self) -> ResultsCsvWriter:
-        with _translate_os_errors(self._partial):
+        with translate_os_errors(self._partial):
             if self._partial:
                 own_files.move_to_backup_if_changed(self._partial, self._state, lambda _: False)
             self._stream = open(
@@ -108,13 +108,13 @@ class ResultsCsvWriter:
         return self
 
     def __exit__(self, error_type: type[BaseException] | None, *_: object) -> None:
-        with _translate_os_errors(self._partial):
+        with translate_os_errors(self._partial):
             self._stream.close()
         if not (self._path and self._partial):
             return
         try:
             if not error_type:
-                with _translate_os_errors(self._path):
+                with translate_os_errors(self._path):
                     self._replace_table(self._path, self._partial)
         finally:
             if self._partial.exists():
@@ -143,7 +143,7 @@ class ResultsCsvWriter:
         )
 
     def write_row(self, cells: tuple) -> None:
-        with _translate_os_errors(self._partial):
+        with translate_os_errors(self._partial):
             self._writer.writerow(map(_escape_formula, cells))
             self._stream.flush()
         if self._partial:
@@ -151,7 +151,7 @@ class ResultsCsvWriter:
 
 
 @contextmanager
-def _translate_os_errors(path: Path | None) -> Iterator[None]:
+def translate_os_errors(path: Path | None) -> Iterator[None]:
     try:
         yield
     except PermissionError:  # Windows raises this while a spreadsheet has the file open

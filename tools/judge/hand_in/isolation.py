@@ -93,6 +93,22 @@ class IsolatedCopy:
     def warn_of_exchange_type(self) -> str:
         return FANOUT_WARNING if self._fanout_mark.exists() else ""
 
+    def name_paths(self) -> dict[str, str]:
+        """Return a short name for each path of this computer that the program may print."""
+        places = {
+            Path.home(): "~",
+            Path(sys.base_prefix): "<python>",
+            Path(sys.prefix): "<python>",
+            config.ROOT: "<kit>",
+            self._work: "<juez>",
+            self._copy_of(self._launch.root): ".",
+        }
+        names = {os.environ.get(name, ""): f"<{name}>" for name in INHERITED}
+        names |= {
+            str(each): name for path, name in places.items() for each in (path, path.resolve())
+        }
+        return {path: name for path, name in names.items() if os.sep in path.strip(os.sep)}
+
     def find_module_from_above(self) -> str:
         """Return the first module that the judge has supplied from a folder above, or ""."""
         return read_or_empty(self._import_log).partition("\n")[0]

@@ -34,8 +34,8 @@ AFTER_THE_CAUSE = re.compile(
     r"\s|[}\]]|Node\.js v\d|Require stack:|- (/|[A-Z]:)|Emitted 'error' event"
     r"|\d+ errors?$|error: compilation failed"
 )
-# The password in a broker's URL, or in a line of source that a traceback quotes
-PASSWORD = re.compile(r"(amqps?://[^\s:/@]*):\S*(?=@)|(PlainCredentials\([^,)\n]*),[^)\n]*")
+# The password in a URL, or in a line of source that a traceback quotes
+PASSWORD = re.compile(r"(://[^\s:/@]*):\S*(?=@)|(PlainCredentials\([^,)\n]*),[^)\n]*")
 MAX_CLAIMS = 10_000
 FLOOD_PAUSE_S = 0.02  # after a full chunk, so that a flood slows the program and not the judge
 EXIT_POLL_S = 0.001
@@ -64,6 +64,7 @@ class ProgramUnderTest:
     A publisher reports the outcome of each event in a line of JSON, called a claim.
     `on_claim` receives the event's id and the outcome. If the program `inherits` the user's
     environment, `modules` is added to PYTHONPATH, so that Python finds there what `folder` lacks.
+    With `on_line`, that gets each line of the output, and no claim is read.
     """
 
     def __init__(
@@ -74,6 +75,7 @@ class ProgramUnderTest:
         on_claim: Callable[[str, str], None],
         modules: Path | None = None,
         inherits: bool = True,
+        on_line: Callable[[bytes], None] | None = None,
     ):
         self.number = 0
         self.killed = False  # whether the judge killed the current process
@@ -82,6 +84,7 @@ class ProgramUnderTest:
         self._command = command
         self._folder = folder
         self._on_claim = on_claim
+        self._on_line = on_line or self._record_claimed_outcome
         self._environment = (
             (_users_environment(modules) if inherits else {})
             | environment
@@ -100,11 +103,11 @@ class ProgramUnderTest:
         self.number += 1
         self.killed = False  # reset first: a breakpoint may kill the process as soon as it exists
         self._child = ChildProcess(self._command, self._folder, self._environment)
-        read_claims = make_line_splitter(self._record_claimed_outcome, TAIL_BYTES)
+        read_lines = make_line_splitter(self._on_line, TAIL_BYTES)
 
         def on_output(chunk: bytes) -> None:
             self._tail = (self._tail + chunk)[-KEPT_BYTES:]
-            read_claims(chunk)
+            read_lines(chunk)
             if len(chunk) == CHUNK_BYTES:
                 time.sleep(FLOOD_PAUSE_S)
 
