@@ -422,6 +422,17 @@ WRONG = {
         "demo",
         words="trata como fallido",
     ),
+    "the first good event fails, and its changed copy reaches no queue": Case(
+        [
+            NO_ID,
+            ('(properties.headers or {}).get("failures", 0)', "json.loads(body).get('n', 0)"),
+            before(COPY, "body = json.dumps(json.loads(body) | {'n': failures + 1})"),
+            (FAILS, f"{FAILS[:-1]} or b'Juan' in body:"),
+            ONLY_SETUP_DECLARES_RETRIES,
+        ],
+        "demo",
+        words="trata como fallido",
+    ),
     "events without an id, and every second one fails": Case(
         [
             NO_ID,
@@ -521,6 +532,17 @@ UNDECIDABLE = {
         [(READ, "reading.consume(DLQ, auto_ack=True)"), (READERS_ACK, "return time.sleep(0.3)")],
         unchecked="DLQ",
         words="sin dar ningún ack",
+    ),
+    "a consumer ends after the event of level 2": Case(
+        [
+            before(
+                FAILS,
+                "if queue == 'email_queue' and b'Marta' in body:",
+                "    channel.basic_ack(method.delivery_tag); return channel.stop_consuming()",
+            )
+        ],
+        unchecked="demo",
+        words=f"{EMAIL} no recibió el evento del nivel 3",
     ),
     "the simulator crashes": Case(
         [("range(parser.parse_args().count)", "1 / 0")],

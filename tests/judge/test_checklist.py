@@ -90,7 +90,7 @@ def test_a_missing_file_is_a_no_and_a_missing_package_is_not(kit, project, teach
     reasons = row.as_json()["motivos"]
     for words in f"falta {SETUP}", "paquete_que_falta", f"scripts: {SIMULATOR}", "dirección fija":
         assert words in reasons
-    assert f"{SIMULATOR} importa events_publisher_levels de una carpeta superior" in reasons
+    assert f"en {SIMULATOR}, el programa importa events_publisher_levels de una carpeta" in reasons
     assert "luna-7" not in reasons and reasons.count("carpeta superior") == 1
 
 

@@ -137,11 +137,16 @@ def test_equal_members_with_one_path_get_no_remark(rows_of):
 # ---------------------------------------------------------------- large members
 
 
-@pytest.mark.parametrize("name", ["datos.csv", "datos/todo.json", "video.mp4", "datos.rar"])
+@pytest.mark.parametrize("name", ["datos.csv", "datos/todo.json", "video.mp4"])
 def test_a_large_member_stays_packed_takes_no_room_and_is_named(rows_of, small_limits, name):
     rows = rows_of(zipped({"eva/p.zip": zipped(scripts() | {name: LARGE * 9})} | CLASS))
     assert counts_of(rows) == {"ana": 7, "eva": 7, "leo": 7}
     assert f"p.zip/{name} {TOO_LARGE}" in rows["eva"].remarks
+
+
+def test_a_large_rar_keeps_its_advice(rows_of, small_limits):
+    rows = rows_of(zipped({"eva/p.rar": LARGE} | CLASS))
+    assert rows["eva"].problem == "p.rar no es un ZIP, y el juez no lo abre: extráelo"
 
 
 def test_a_large_file_beside_the_only_project_adds_no_row(rows_of, small_limits):

@@ -64,7 +64,8 @@ def doubt(run: Run, what: str) -> Finding:
 def make_cell(scripts: Iterable[str], findings: Iterable[Finding]) -> Cell:
     """Return the worst mark, with the first finding of each script that has it."""
     found = [*findings]
-    if all(each.mark == YES for each in found):  # Any other finding explains more than this.
+    # A script that was not seen is named only if the cell has no better reason.
+    if all(each.mark == YES for each in found):
         approved = {each.script for each in found}
         found += [
             Finding(UNCHECKED, name, "no llegó a hacer lo que esta columna comprueba")

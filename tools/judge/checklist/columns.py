@@ -11,7 +11,7 @@ from pika.spec import Basic, Exchange, Queue
 
 from common.exchange import DEAD_LETTER_QUEUE, EXCHANGE
 from tools.judge.checklist import cells
-from tools.judge.checklist.attempts import Attempt, Move, follow
+from tools.judge.checklist.attempts import Attempt, Move, follow, list_attempts
 from tools.judge.checklist.cells import (
     NO,
     UNCHECKED,
@@ -128,21 +128,22 @@ def _demo(observed: Observed) -> Findings:
 
 
 def _find_run_that_fails_a_good_event(consumer: str, observed: Observed) -> Run | None:
-    """Without setup_queues.py, a failure's copy may reach no queue. Its address still tells."""
-    failures = {
-        move.address
-        for run in observed.failing.runs_of(consumer)
-        for each in observed.failing.attempts[run]
-        for move in each.moves
-        if move.is_for_failure
-    }
-    for record in observed:
+    """Without setup_queues.py, the copy of a failure may reach no queue, and look like a success.
+
+    So the copies of the first demo are also followed through the queues of the second."""
+    first, second = observed
+    for record, declared in (
+        (first, first.declared),
+        (first, second.declared),
+        (second, second.declared),
+    ):
         [run] = record.runs_of(consumer)
+        publishers = record.runs_of(PUBLISHER)
+        good = [each for each in list_attempts(run, declared) if any(map(each.is_of, publishers))]
         # A consumer may refuse the duplicate that the cut of level 3 makes.
-        first = {each.original.body: each for each in record.attempts_from(PUBLISHER, run)[::-1]}
-        for move in (move for each in first.values() for move in each.moves):
-            if move.is_for_failure or (not move.queues and move.address in failures):
-                return run
+        earliest = {each.original.body: each for each in good[::-1]}
+        if any(each.has_failed for each in earliest.values()):
+            return run
     return None
 
 
@@ -422,7 +423,7 @@ def _retries(observed: Observed) -> Findings:
 
 
 def _check_attempts_are_equal(consumer: Run, record: Record) -> Findings:
-    """With one counter for all events, their waits are wrong too, but they are not the cause."""
+    """One counter for all events also gives them wrong waits, so this reason has to come first."""
     ended = (each for each in record.attempts_from(SIMULATOR, consumer) if each.has_ended)
     counts = sorted(each.number for each in ended if not _is_accepted_at_once(each))
     if len(set(counts)) > 1 and not consumer.is_record_full:

@@ -18,6 +18,7 @@ from tools.judge.checklist.runs import (
     Watcher,
     idle_s,
 )
+from tools.judge.vhost.declarations import DeclarationTracker
 from tools.system.wait import wait_until
 from tools.trace.vhost.topology import Topology
 from tools.wire.events import ChannelClosed, ConnectionClosed, Delivered, Settled
@@ -40,6 +41,7 @@ class Record:
     runs: list[Run] = field(default_factory=list)
     attempts: dict[Run, list[Attempt]] = field(default_factory=dict)  # by consumer
     topology: Topology = field(default_factory=Topology)  # when the consumers were done
+    declared: DeclarationTracker = field(default_factory=DeclarationTracker)
 
     def runs_of(self, name: str) -> list[Run]:
         return [run for run in self.runs if run.name == name]
@@ -139,7 +141,7 @@ def play(url: str, project: Project, watcher: Watcher) -> Observed:
 def _take_record(demo: Demo, consumers: list[Run]) -> Record:
     declared = demo.sandbox.declared
     attempts = {run: list_attempts(run, declared) for run in consumers}
-    return Record(demo.runs, attempts, declared.build_topology())
+    return Record(demo.runs, attempts, declared.build_topology(), declared)
 
 
 def _cut_confirm(publisher: Run) -> bool:

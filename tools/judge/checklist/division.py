@@ -31,7 +31,7 @@ def find_projects(top: Entry, title: str) -> list[Project]:
     while len(folder.entries) == 1 and folder.entries[0].is_folder:
         folder.entries[0].notes += folder.notes  # The outer folder has no row to show them.
         folder.notes = []
-        projects += _divide(folder, [])  # Her classmates' names may all begin with a dot.
+        projects += _divide(folder, [])  # The only visible folder may have hidden classmates.
         folder = folder.entries[0]
     if not folder.entries:
         projects += _divide(folder, []) or ([] if folder is top else [describe(folder, [])])

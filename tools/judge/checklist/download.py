@@ -49,7 +49,7 @@ class Entry:
     entries: list[Entry] = field(default_factory=list)
     problem: str = ""  # why it could not be read, if it is a folder or an archive
     why_packed: str = ""  # why it is not at its path, if it is another file of a ZIP
-    notes: list[Note] = field(default_factory=list)  # on it, and on what is no entry below it
+    notes: list[Note] = field(default_factory=list)  # also on members that have no entry
     hidden: list[Entry] = field(default_factory=list)  # They are unread until read_hidden().
     read_hidden: Callable[[], list[Entry]] = list
     also_in: list[PurePosixPath] = field(default_factory=list)  # the ZIPs that were left out for it
@@ -112,7 +112,9 @@ class _Reader:
         try:
             troubles = yield from self._unpacker.fetch(entry.path)
             if absent := self._unpacker.list_absent(entry.path.parent).get(entry.path.name):
-                if absent.is_folder or jobs.is_archive(entry.path):
+                if is_archive := jobs.is_archive(entry.path) and not absent.is_folder:
+                    _check_archive(entry.path, zips_left)
+                if absent.is_folder or is_archive:
                     raise Unreadable(absent.cause)
                 entry.why_packed = absent.cause
                 entry.notes.append(Note(entry.name, absent.cause))
@@ -135,8 +137,9 @@ class _Reader:
         for path, text in troubles:
             name = entry.name / path.relative_to(entry.path)
             nearest = self._find_nearest(name)
-            if text == REPEATED or not (name in self._by_name or nearest.problem):
-                nearest.notes.append(Note(name, text))  # An entry has told its own cause.
+            is_told = name in self._by_name or nearest.problem  # An entry has its own cause.
+            if text == REPEATED or not is_told:
+                nearest.notes.append(Note(name, text))
 
     def _list(self, folder: Entry) -> None:
         """A member that is not on the disk is an entry all the same, so it moves no row."""
@@ -159,9 +162,9 @@ class _Reader:
         return [each for each in entries if not (each.is_zip and self._is_extracted_beside(each))]
 
     def _is_extracted_beside(self, archive: Entry) -> bool:
-        """Return whether its code stands beside it, and all that could be a student's row.
+        """Return whether the ZIP's code, and each of its possible rows, also stand beside it.
 
-        The code then remembers its name.
+        If so, the extracted code gets the ZIP's name in `also_in`.
         """
         files = [*archive.walk()]
         code = [

@@ -70,11 +70,6 @@ def _list_remarks(runs: list[Run]) -> Iterator[str]:
     for run in runs:
         if run.was_stopped:
             yield f"{run.name} no terminó en {TIMEOUT_S} s, y el juez lo detuvo"
-        if run.module_from_above:
-            yield (
-                f"{run.name} importa {run.module_from_above} de una carpeta superior: el juez se lo"
-                " dio, pero Python no lo busca allí al ejecutar el script a mano"
-            )
-    for warning in filter(None, (run.fixed_address_warning for run in runs)):
-        names = dict.fromkeys(run.name for run in runs if run.fixed_address_warning == warning)
+    for warning in (warning for run in runs for warning in run.warnings):
+        names = dict.fromkeys(run.name for run in runs if warning in run.warnings)
         yield f"en {projects.name_scripts(names)}, {warning}"

@@ -27,9 +27,7 @@ class Project:
 
     name: str
     scripts: dict[str, Script] = field(default_factory=dict)  # by the hand-out's name
-    not_run: dict[str, str] = field(
-        default_factory=dict
-    )  # why a script that may be there is not run
+    not_run: dict[str, str] = field(default_factory=dict)  # why, if the script may be there
     remarks: list[str] = field(default_factory=list)  # about its files; they change no cell
     own_remarks: list[str] = field(default_factory=list)  # those that its student may read
     problem: str = ""  # why it has no script

@@ -35,7 +35,7 @@ class Room:
 
 
 def take_turns(works: Iterable[Steps]) -> Steps:
-    """Always continue the work that will have asked for least, so the largest finds the room full.
+    """Always continue the work whose total is smallest, so that the largest is the one refused.
 
     The steps of one work add up. Many small ZIP files in one hand-in thus count as a large one.
     """

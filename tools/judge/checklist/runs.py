@@ -73,9 +73,8 @@ class Run:
         self.doubt = ""  # why what it has not done may not be its fault
         self.ended_by_itself = False
         self.silent_s = 0.0
-        self.fixed_address_warning = ""
+        self.warnings: list[str] = []  # of what the judge has made up for
         self.chose_other_exchange_type = False
-        self.module_from_above = ""
 
         self._demo = demo
         self.proxy = demo.sandbox.open_proxy(self)
@@ -158,9 +157,9 @@ class Run:
             self.silent_s = time.monotonic() - self.active_at
             self.doubt = self._explain_doubt()
             self.transcript.ending += self._describe_ending()
-            self.fixed_address_warning = self._guard.warn_of_fixed_address()
+            warnings = self._guard.warn_of_fixed_address(), self._copy.warn_of_module_from_above()
+            self.warnings = [*filter(None, warnings)]
             self.chose_other_exchange_type = bool(self._copy.warn_of_exchange_type())
-            self.module_from_above = self._copy.find_module_from_above()
 
     @property
     def has_crashed(self) -> bool:

@@ -163,7 +163,7 @@ class Unpacker:
 def _make_plan(members: list[ZipInfo], depth: int = 0) -> _Plan:
     """What is hidden or made by a tool, such as a .venv, stays packed. Its folder is created.
 
-    `depth` is how many parts of each path were asked for, whatever their name and size.
+    The first `depth` parts of a path are unpacked even if they are hidden or large.
     """
     plan = _Plan()
     for member in members:

@@ -109,9 +109,13 @@ class IsolatedCopy:
         }
         return {path: name for path, name in names.items() if os.sep in path.strip(os.sep)}
 
-    def find_module_from_above(self) -> str:
-        """Return the first module that the judge has supplied from a folder above, or ""."""
-        return read_or_empty(self._import_log).partition("\n")[0]
+    def warn_of_module_from_above(self) -> str:
+        """Name the first module that the judge has supplied from a folder above, or return ""."""
+        module = read_or_empty(self._import_log).partition("\n")[0]
+        return module and (
+            f"el programa importa {module} de una carpeta superior: el juez se lo dio, pero Python"
+            " no lo busca allí cuando lo ejecutas a mano"
+        )
 
     def _copy_of(self, path: Path) -> Path:
         root = self._launch.root
