@@ -492,7 +492,7 @@ WRONG = {
         [],
         "archivos, reintentos, DLQ",
         "ack, durables",
-        f"reintentos, DLQ (no), ack, durables (sin comprobar): falta {SIMULATOR} (punto 4)",
+        f"reintentos, DLQ (no); ack, durables (sin comprobar): falta {SIMULATOR} (punto 4)",
         without=(SIMULATOR,),
     ),
 }

@@ -88,6 +88,13 @@ def test_each_script_of_a_cause_shows_its_own_lines_and_equal_lines_stand_once()
     )
 
 
+def test_what_several_scripts_have_not_done_is_said_of_none_of_them():
+    row = row_with(demo=[Finding(NO, name, "no recibió el evento", 2) for name in (EMAIL, LOYALTY)])
+    assert row.list_reasons() == [
+        f"demo (no): {EMAIL} y {LOYALTY}: ninguno recibió el evento (punto 2)"
+    ]
+
+
 def test_two_different_refusals_are_two_causes():
     def refused(script, queue, argument):
         reply = f"inequivalent arg '{argument}' for queue '{queue}'"

@@ -24,7 +24,7 @@ MISTAKES = {
     ),
     "a dropped failure": (
         {"reintentos": NO, "DLQ": NO},
-        "no reintenta",
+        "ninguno reintenta",
         *(SHARED, "    publish_confirmed(connection, body, copy", "    dict(a=body, b=copy"),
     ),
 }

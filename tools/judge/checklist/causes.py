@@ -25,12 +25,17 @@ class Cause:
         scripts = [name for name in SCRIPTS if any(each.script == name for each in self.findings)]
         if scripts[1:]:
             who = "los siete scripts" if len(scripts) == len(SCRIPTS) else join(scripts)
-            what = f"{who}: cada uno {what}"
+            of_each = (
+                f"ninguno {what.removeprefix('no ')}"
+                if what.startswith("no ")
+                else f"cada uno {what}"
+            )
+            what = f"{who}: {of_each}"
         elif scripts:
             what = f"{scripts[0]} {what}"
         if points := sorted({str(each.point) for each in self.findings if each.point}):
             what += f" ({'puntos' if points[1:] else 'punto'} {join(points)})"
-        return f"{', '.join(groups)}: {what}"
+        return f"{'; '.join(groups)}: {what}"
 
 
 def list_causes(cells: Mapping[str, Cell]) -> list[Cause]:

@@ -49,7 +49,7 @@ from tools.wire.events import (
 JITTER = 0.2  # A wait may differ from the hand-out's by this share.
 ANSWERS = Basic.Ack.INDEX, Basic.Nack.INDEX, Basic.Reject.INDEX
 SILENT = f"recibió un evento, y no dio su ack en {WORK_S} s"
-UNFINISHED = "no había acabado con un evento"
+UNFINISHED = "no había terminado de procesar un evento"
 POINTS = {PUBLISHER: 1, **dict.fromkeys(CONSUMERS, 2), SETUP: 3, SIMULATOR: 4, READER: 7}
 
 type Check = Callable[[Observed], Findings]
@@ -272,7 +272,9 @@ def _acks(observed: Observed) -> Findings:
                     yield fault(run, "da el ack de un evento fallido antes de publicar su copia", 5)
                 elif copy.is_before_ack is None and not run.is_record_full:
                     yield doubt(run, "copia por otra conexión, y no se ve que el ack vaya después")
-            if any(each.is_unacked for each in attempts) and not run.is_record_full:
+            # The record of an endless loop may end between any delivery and its ack.
+            is_looping = run.is_record_full or any(map(record.is_endless, attempts))
+            if any(each.is_unacked for each in attempts) and not is_looping:
                 yield _check_silence(run, 2)
     yield from _check_failure_is_answered(observed.failing)
 
@@ -412,8 +414,13 @@ def _retries(observed: Observed) -> Findings:
         for attempt in attempts:
             moves = [move for move in attempt.moves if move.is_for_failure]
             retries = [move for move in moves if move.queues & run.queues]
-            if any(move.queues & (read - run.queues) for move in moves):
-                yield fault(run, "envía su reintento a la cola de otro consumidor", 5)
+            if astray := [move for move in moves if move.queues & (read - run.queues)]:
+                where = (
+                    ": revisa el x-dead-letter-exchange de su cola de espera"
+                    if astray[0].waits
+                    else ""
+                )
+                yield fault(run, f"hace llegar su reintento a la cola de otro consumidor{where}", 5)
             elif not all(move.waits for move in retries):
                 yield fault(run, "reintenta sin esperar en una cola con TTL", 5)
             elif retries[1:]:

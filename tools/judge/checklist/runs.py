@@ -269,7 +269,7 @@ class Demo(ExitStack):
         self.wait_until(lambda: idle_s(consumers, started_at) > QUIET_S, MAX_EVENTS_S)
         for run in consumers:
             if idle_s([run], started_at) <= QUIET_S:
-                run.timeout = f"no acabó con los eventos del publicador en {MAX_EVENTS_S} s"
+                run.timeout = f"no procesó todos los eventos del publicador en {MAX_EVENTS_S} s"
 
     def conclude(self) -> None:
         """Close the record of each run. Raises AMQPError or OSError if the broker has failed."""
