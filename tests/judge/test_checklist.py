@@ -325,6 +325,11 @@ def test_reports_replace_no_file_and_are_refused_before_a_row_is_made(checklist,
     assert not (tmp_path / "notas.csv").exists() and "motivos" not in capsys.readouterr().out
 
 
+def test_without_any_report_no_zip_is_left(checklist, tmp_path, capsys):
+    assert checklist(f"--reports={tmp_path / 'informes.zip'}") == 0
+    assert "No hay informes" in capsys.readouterr().out and not (tmp_path / "informes.zip").exists()
+
+
 def test_with_several_rows_the_screen_says_how_to_get_a_report(checklist, tmp_path, capsys):
     assert checklist() == 0 and "sin copias antiguas" in " ".join(capsys.readouterr().out.split())
     assert not (tmp_path / ".state" / "informe.txt").exists()
@@ -337,6 +342,7 @@ def test_each_student_gets_her_own_output_and_nothing_of_the_class(
 ):
     monkeypatch.setattr(brokers, "open_broker", lambda *_: nullcontext(kit.url))
     monkeypatch.setenv("CLAVE_DEL_PROFE", "luna-7")
+    monkeypatch.setenv("PATH", "/opt/profe/bin", prepend=os.pathsep)
     script = (
         "import os\n"
         + "print('sí', os.listdir(), __file__)\n" * 8
@@ -352,16 +358,10 @@ def test_each_student_gets_her_own_output_and_nothing_of_the_class(
     assert "[terminó con el código 0]" in report and "igual que en" in (
         tmp_path / "notas.csv"
     ).read_text("utf-8")
-    for words in "Zoë", "igual que", "luna-7", "guest:guest", "kit-judge-", os.environ["PATH"]:
+    for words in "Zoë", "igual que", "luna-7", "guest:guest", "kit-judge-", "/opt/profe":
         assert words not in report
-    assert capsys.readouterr().out.partition("Sin informe")[2].split()[-6:] == [
-        "-",
-        ".",
-        "-",
-        "=eva",
-        "-",
-        "leo.zip",
-    ]
+    without = capsys.readouterr().out.partition("Sin informe")[2]
+    assert re.findall("«(.*)»", without) == [".", "=eva", "leo.zip"]
 
 
 @pytest.mark.slow

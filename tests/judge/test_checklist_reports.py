@@ -11,7 +11,7 @@ from tests.judge.corpus import ALL_THREE, Case, before
 from tests.judge.downloads import rows_of, scripts, zipped
 from tools.judge.checklist.cells import NO, UNCHECKED, YES, Cell, Finding
 from tools.judge.checklist.grading import ITEMS, Row
-from tools.judge.checklist.projects import ANALYTICS, EMAIL, LOYALTY, SETUP
+from tools.judge.checklist.projects import ANALYTICS, EMAIL, LOYALTY, SETUP, USERS
 from tools.judge.checklist.report import explain_causes, write_report
 from tools.judge.checklist.report_files import save_reports
 from tools.judge.checklist.transcripts import KEPT_LINES, MAX_LINE, Transcript
@@ -41,6 +41,19 @@ def test_the_new_lines_keep_an_error_that_a_loop_has_buried():
     loop = [f"12:00:{second} espero el evento {uuid.uuid4()}" for second in range(500)]
     transcript = printed(*"abcd", loop[0], "", " [!] error: 'name'", *loop[1:])
     assert transcript.list_new_lines() == [*"bcd", loop[0], " [!] error: 'name'"]
+
+
+def test_neither_the_judges_users_nor_pikas_progress_push_an_error_out():
+    welcomes = [line for user in USERS for line in (f"hola {user}", f"a {user.lower()}@eco.com")]
+    closing = [f"INFO:pika.connection:Closing {part}" for part in "abcde"]
+    transcript = printed("KeyError: 'name'", *welcomes, *closing)
+    assert transcript.list_new_lines() == ["KeyError: 'name'", "hola Juan", "a juan@eco.com"]
+
+
+def test_a_url_with_a_port_stays_whole_and_a_missing_module_gets_no_guess():
+    lines = "http://api:8000/users?email=juan@eco.com", '{"u":"http://api:8000","e":"a@eco.com"}'
+    transcript = printed(*lines, "No module named 'config'. Did you mean: 'iniconfig'?")
+    assert transcript.list_lines() == [*lines, "No module named 'config'"]
 
 
 def test_a_line_has_no_password_escape_or_path_of_the_judge():
@@ -102,9 +115,27 @@ def test_two_different_refusals_are_two_causes():
 
     findings = refused(EMAIL, "e", "ttl"), refused(LOYALTY, "l", "dlx"), refused(SETUP, "s", "ttl")
     assert row_with(durables=findings).list_reasons() == [
-        f"durables (no): {EMAIL} y {SETUP}: cada uno inequivalent arg 'ttl' for queue 'e' y 's'"
+        f"durables (no): {EMAIL} y {SETUP}: cada uno inequivalent arg 'ttl' for queue 'e', 's'"
         " (punto 3)",
         f"durables (no): {LOYALTY} inequivalent arg 'dlx' for queue 'l' (punto 3)",
+    ]
+
+
+def test_a_refusal_that_stops_scripts_at_different_things_claims_none_of_them():
+    findings = [Finding(NO, EMAIL, "no lee", 3, "406"), Finding(NO, SETUP, "no crea", 3, "406")]
+    assert row_with(durables=findings).list_reasons() == [
+        f"durables (no): {EMAIL} y {SETUP}: cada uno recibió del broker el error 406 (punto 3)"
+    ]
+
+
+def test_a_crash_that_quotes_another_id_in_each_run_is_one_cause():
+    def crashed(script, words):
+        return Finding(UNCHECKED, script, words, is_crash=True)
+
+    others = [crashed(EMAIL, "falla e2"), crashed(LOYALTY, "falla e3")]
+    assert row_with(demo=[crashed(EMAIL, "falla e1")], ack=others).list_reasons() == [
+        f"demo, ack (sin comprobar): {EMAIL} falla e1",
+        f"ack (sin comprobar): {LOYALTY} falla e3",
     ]
 
 
@@ -122,7 +153,7 @@ HIDES_ITS_ERROR = before(
 ONE_CAUSE = {
     "a refusal": (
         Case([SETUP_DIFFERS], "durables", "ack, reintentos, DLQ"),
-        "for queue 'email_queue', 'loyalty_queue' y 'analytics_queue'",
+        "for queue 'analytics_queue', 'email_queue', 'loyalty_queue'",
     ),
     "a silence": (
         Case([HIDES_ITS_ERROR], "ack, reintentos", "durables, DLQ"),

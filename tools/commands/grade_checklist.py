@@ -66,10 +66,11 @@ def run(arguments: Namespace, state: Path) -> int:
 def _hand_back(rows: list[Row], reports: Path | None, state: Path) -> None:
     if reports:
         without = report_files.save_reports(rows, reports)
-        console.print_line(f"\nInformes en {reports}: {len(rows) - len(without)}.")
+        count = len(rows) - len(without)
+        console.print_line(f"\nInformes en {reports}: {count}." if count else "\nNo hay informes.")
         if without:
             console.print_line("Sin informe, porque no se ejecutaron o contienen otras filas:")
-            console.print_line("\n".join(report.itemize(without)))
+            console.print_line("\n".join(report.itemize(f"la fila «{row}»" for row in without)))
     elif rows[1:]:
         console.print_line("\n" + textwrap.fill(HOW_TO_GET_A_REPORT, SCREEN_WIDTH))
     elif rows[0].transcripts:

@@ -5,6 +5,7 @@ from dataclasses import dataclass, field
 
 from tools.judge.checklist.cells import NO, UNCHECKED, Cell, Finding, join
 from tools.judge.checklist.projects import SCRIPTS
+from tools.judge.checklist.transcripts import shape_of
 
 
 @dataclass
@@ -19,9 +20,7 @@ class Cause:
             for mark in (NO, UNCHECKED)
             if (items := [item for item in self.marks if self.marks[item] == mark])
         )
-        worst = min(self.findings, key=lambda each: each.mark != NO)
-        queues = dict.fromkeys(f"'{each.queue}'" for each in self.findings)
-        what = worst.what.replace(f"'{worst.queue}'", join(queues))
+        what = self._choose_sentence()
         scripts = [name for name in SCRIPTS if any(each.script == name for each in self.findings)]
         if scripts[1:]:
             who = "los siete scripts" if len(scripts) == len(SCRIPTS) else join(scripts)
@@ -37,14 +36,32 @@ class Cause:
             what += f" ({'puntos' if points[1:] else 'punto'} {join(points)})"
         return f"{'; '.join(groups)}: {what}"
 
+    def _choose_sentence(self) -> str:
+        """One refusal may keep each script from something else. Then only the refusal is said."""
+        findings = sorted(self.findings, key=lambda each: each.mark != NO)
+        worst = findings[0]
+        by_script = {each.script: _without_queue(each.what, each) for each in findings[::-1]}
+        is_common = len({*by_script.values()}) == 1
+        what = worst.what if is_common else f"recibió del broker el error {worst.refusal}"
+        queues = sorted({f"'{each.queue}'" for each in findings})
+        return what.replace(f"'{worst.queue}'", ", ".join(queues))
+
 
 def list_causes(cells: Mapping[str, Cell]) -> list[Cause]:
     causes: dict[str, Cause] = {}
+    crashes: dict[tuple[str, str], Finding] = {}
     for item, cell in cells.items():
         for finding in cell.findings:
-            # Three consumers with one mistake get the same refusal, each for its own queue.
-            refusal = finding.refusal.replace(f"'{finding.queue}'", "''")
-            cause = causes.setdefault(refusal or finding.what, Cause())
+            if finding.is_crash:  # The same crash may quote another id in each run.
+                first = crashes.setdefault((finding.script, shape_of(finding.what)), finding)
+                finding = finding._replace(what=first.what)
+            key = _without_queue(finding.refusal, finding) or finding.what
+            cause = causes.setdefault(key, Cause())
             cause.marks[item] = cell.mark
             cause.findings.append(finding)
     return [*causes.values()]
+
+
+def _without_queue(text: str, finding: Finding) -> str:
+    """Three consumers with one mistake get the same refusal, each for its own queue."""
+    return text.replace(f"'{finding.queue}'", "''")

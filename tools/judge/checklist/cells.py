@@ -19,7 +19,8 @@ class Finding(NamedTuple):
     what: str = ""  # The rest of a sentence that begins with the script's name
     point: int = 0  # of the hand-out, if the script has broken one
     refusal: str = ""  # the broker's reply that has stopped the script
-    queue: str = ""  # whose declaration it has refused
+    queue: str = ""  # the queue that this reply is about
+    is_crash: bool = False  # Then `what` quotes the script's last words.
     transcript: Transcript | None = None  # only if the wire does not show why it happened
 
 
@@ -58,7 +59,9 @@ def doubt(run: Run, what: str) -> Finding:
     finding = Finding(UNCHECKED, run.name, run.doubt or what + answer)
     if run.is_stopped_by_refusal and not run.doubt:
         return finding._replace(refusal=run.refusal, queue=run.refused_queue)
-    return finding if run.has_crashed else finding._replace(transcript=run.transcript)
+    if run.has_crashed:
+        return finding._replace(is_crash=True)
+    return finding._replace(transcript=run.transcript)
 
 
 def make_cell(scripts: Iterable[str], findings: Iterable[Finding]) -> Cell:

@@ -536,7 +536,7 @@ def _check_each_failure(record: Record, check: Callable[[Attempt], Findings]) ->
     yield seen(simulator)
     for run in record.attempts:
         if reason := _explain_mixed_attempts(run, record):
-            yield doubt(run, reason)
+            yield Finding(UNCHECKED, run.name, reason)
     for run, attempts in _list_judged(record):
         for move in (move for each in attempts for move in each.moves):
             if any(0 < _expires_s(record, name) <= wait for name, wait in move.waits.items()):

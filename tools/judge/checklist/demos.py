@@ -7,7 +7,15 @@ from dataclasses import dataclass, field
 
 from common.exchange import DEAD_LETTER_QUEUE
 from tools.judge.checklist.attempts import Attempt, list_attempts
-from tools.judge.checklist.projects import CONSUMERS, PUBLISHER, READER, SETUP, SIMULATOR, Project
+from tools.judge.checklist.projects import (
+    CONSUMERS,
+    PUBLISHER,
+    READER,
+    SETUP,
+    SIMULATOR,
+    USERS,
+    Project,
+)
 from tools.judge.checklist.runs import (
     QUIET_S,
     RECOVERY_S,
@@ -23,8 +31,6 @@ from tools.system.wait import wait_until
 from tools.trace.vhost.topology import Topology
 from tools.wire.events import ChannelClosed, ConnectionClosed, Delivered, Settled
 
-# Each run of the publisher has its own user, so that only a resend repeats an event's body.
-USERS = "Juan", "Marta", "Pablo", "Elena", "Diego"
 LEVELS = 1, 2, 3
 FAILING_EVENTS = 3
 HOLD_S = 0.5  # A level 3 that is still there after so long is waiting for its confirm.

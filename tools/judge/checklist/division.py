@@ -125,7 +125,8 @@ def describe(folder: Entry, entries: list[Entry], classmates: Collection[Entry] 
             remarks.append(f"en la subcarpeta {show([parent])}: {name_scripts(names)}")
     if unused:
         remarks.append(f"no se ejecutó: {show(file.name for file in unused)}")
-    project.own_remarks += remarks  # The following ones may name a classmate.
+    project.own_remarks += remarks
+    # The remarks from here on may name a classmate, so they are only for the teacher.
     if others := [*_list_without_scripts(entries, classmates)]:
         remarks.append(f"sin scripts: {show(entry.name for entry in others)}")
     if archives := [name for file in files for name in file.also_in]:

@@ -14,6 +14,8 @@ SIMULATOR = "simulate_fail_publisher.py"
 READER = "dead_letter_consumer.py"
 CONSUMERS = EMAIL, LOYALTY, ANALYTICS
 SCRIPTS = PUBLISHER, *CONSUMERS, SETUP, SIMULATOR, READER
+# Each run of the publisher has its own user, so that only a resend repeats an event's body.
+USERS = "Juan", "Marta", "Pablo", "Elena", "Diego"
 
 
 class Script(NamedTuple):

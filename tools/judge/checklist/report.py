@@ -53,9 +53,9 @@ def explain_causes(row: Row) -> Iterator[str]:
 def _list_outputs(
     cause: Cause, shown: set[tuple[str, str]]
 ) -> Iterable[tuple[list[str], list[str]]]:
-    """Return scripts, with the lines that they have in common.
+    """Return each group of scripts that printed the same lines, with those lines.
 
-    `shown` has each script with the shape of each line that stands above. It gains these."""
+    `shown` collects the script and the shape of each line, so that no output is shown twice."""
     outputs: dict[tuple[str, ...], tuple[list[str], list[str]]] = {}
     told = set()
     for finding in cause.findings:

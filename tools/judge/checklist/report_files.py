@@ -47,8 +47,10 @@ def reserve(path: Path) -> Iterator[None]:
 
 
 def save_reports(rows: list[Row], path: Path) -> list[str]:
-    """Write them into the reserved file, and return the names of the rows without one."""
-    # The scripts of such a folder run beside copies of the other rows' files, and may list them.
+    """Write them into the reserved file, and return the names of the rows without one.
+
+    If no row has one, the file is deleted."""
+    # If a row's folder holds other rows, its scripts run beside their files, and may list them.
     shared = {str(folder) for row in rows for folder in PurePosixPath(row.student).parents}
     taken: set[str] = set()
     without = []
@@ -58,6 +60,8 @@ def save_reports(rows: list[Row], path: Path) -> list[str]:
                 archive.writestr(_take_name(row.student, taken), write_report(row).encode(ENCODING))
             else:
                 without.append(row.student)
+    if not taken:
+        path.unlink()
     return without
 
 

@@ -201,7 +201,7 @@ class Run:
 
     @property
     def is_stopped_by_refusal(self) -> bool:
-        """Whether it has consumed nothing since. A script that only probes goes on."""
+        """Whether it has consumed nothing after a refusal. A script that only probes goes on."""
         later = takewhile(lambda each: not isinstance(each, RequestRefused), self.traffic[::-1])
         has_gone_on = any(isinstance(each, ConsumerStarted | Delivered | Settled) for each in later)
         return bool(self.refusal) and not has_gone_on

@@ -5,14 +5,19 @@ from collections import deque
 from collections.abc import Mapping
 
 from terminal import console
-from tools.judge.harness.program import PASSWORD, TAIL_BYTES
+from tools.judge.checklist.projects import USERS
+from tools.judge.harness.program import PASSWORD, PIKA_PROGRESS, TAIL_BYTES
 
 KEPT_LINES = 40  # of its beginning, and as many of its end
 MAX_LINE = 300  # characters
 NEW_LINES = 5
 MAX_SHAPES = 2000  # A line of any later shape counts as new each time.
 ESCAPE = re.compile(r"\x1b(\[[0-?]*[ -/]*[@-~]|\][^\a\x1b]*(\a|\x1b\\)|[ -/]*[0-~])")
-NUMBER_OR_ID = re.compile(r"(?<![\w-])[\w-]*\d[\w-]*")
+OTHER_PASSWORD = re.compile(r"""(://[^\s:/@]*):[^\s/"']*(?=@)""")  # in any other URL
+# Python's guess is among the teacher's packages, and differs from run to run.
+GUESSED_MODULE = re.compile(r"(No module named '[^']*')\. Did you mean.*")
+# A number, an id, or one of the judge's users
+VARYING = re.compile(rf"(?<![\w-])(?:[\w-]*\d[\w-]*|(?i:{'|'.join(USERS)})\b)")
 
 
 class Transcript:
@@ -36,7 +41,8 @@ class Transcript:
         for line in output[:TAIL_BYTES].decode("utf-8", "replace").splitlines() or [""]:
             self._count += 1
             (self._first if self._count <= KEPT_LINES else self._last).append(line)
-            if line.strip() and (shape := hash(shape_of(line))) not in self._shapes:
+            shape = hash(shape_of(line))
+            if shape not in self._shapes and line.strip() and not PIKA_PROGRESS.search(line):
                 self._new.append(line)
                 if len(self._shapes) < MAX_SHAPES:
                     self._shapes.add(shape)
@@ -53,6 +59,7 @@ class Transcript:
     def clean(self, line: str) -> str:
         """A line is cut last, because half of a password or of a path would not be recognized."""
         line = PASSWORD.sub(r"\1\2", ESCAPE.sub("", line))
+        line = GUESSED_MODULE.sub(r"\1", OTHER_PASSWORD.sub(r"\1", line))
         for path, name in self._short_names:
             line = line.replace(path, name).replace(repr(path)[1:-1], name)
         line = line.expandtabs().rstrip()
@@ -61,4 +68,4 @@ class Transcript:
 
 def shape_of(line: str) -> str:
     """Return what stays the same when a script prints this line again."""
-    return NUMBER_OR_ID.sub("#", line[:MAX_LINE])
+    return VARYING.sub("#", line[:MAX_LINE])

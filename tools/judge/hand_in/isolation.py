@@ -103,7 +103,11 @@ class IsolatedCopy:
             self._work: "<juez>",
             self._copy_of(self._launch.root): ".",
         }
-        names = {os.environ.get(name, ""): f"<{name}>" for name in INHERITED}
+        names = {
+            path: f"<{name}>"
+            for name in INHERITED
+            for path in os.environ.get(name, "").split(os.pathsep)
+        }
         names |= {
             str(each): name for path, name in places.items() for each in (path, path.resolve())
         }

@@ -34,8 +34,8 @@ AFTER_THE_CAUSE = re.compile(
     r"\s|[}\]]|Node\.js v\d|Require stack:|- (/|[A-Z]:)|Emitted 'error' event"
     r"|\d+ errors?$|error: compilation failed"
 )
-# The password in a URL, or in a line of source that a traceback quotes
-PASSWORD = re.compile(r"(://[^\s:/@]*):\S*(?=@)|(PlainCredentials\([^,)\n]*),[^)\n]*")
+# The password in a broker's URL, or in a line of source that a traceback quotes
+PASSWORD = re.compile(r"(amqps?://[^\s:/@]*):\S*(?=@)|(PlainCredentials\([^,)\n]*),[^)\n]*")
 MAX_CLAIMS = 10_000
 FLOOD_PAUSE_S = 0.02  # after a full chunk, so that a flood slows the program and not the judge
 EXIT_POLL_S = 0.001
