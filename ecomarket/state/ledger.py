@@ -3,21 +3,8 @@
 An event is not processed twice, because its row is written in the same transaction as its effect
 (common/ledger/sqlite.py). No row is ever deleted.
 
-A row has the event's key, the time, and in `person` a checksum of what the event says
-(checksums.py). The key is Event.key, followed by the ledger's scope if it has one. A key that is a
-UUID takes 16 bytes.
-
-Each sign-up takes a second row, whose key stands for its person. By those rows, people.py decides
-whether another sign-up of the same user_id counts.
-
-A row that was stored before format 10 has no person, so its event is done whoever it is about.
-The fraction of its done_at says for whom else it is done:
-
-| done_at | the event is done |
-|---|---|
-| is whole | whatever its source, in every scope |
-| ends in .25 | in every scope |
-| ends in .5 | only under this key |
+Each event has a row, and each sign-up a second one for its person. By those rows, people.py decides
+whether another sign-up of the same user_id counts. ledger_rows.py says what a row holds.
 """
 
 import sqlite3
@@ -31,13 +18,13 @@ from common.errors import PermanentError
 from common.ledger.sqlite import SQLiteLedger
 from ecomarket.database import StateError, StateFile, unusable_file_error
 from ecomarket.events import Event
-from ecomarket.formats.fields import USER_CREATED, UUID, as_uuid, canonical_type, shown
-from ecomarket.state import checksums, people_migration
+from ecomarket.formats.fields import USER_CREATED, canonical_type, shown
+from ecomarket.state import checksums, old_formats
+from ecomarket.state.ledger_rows import TABLE, event_key
+from ecomarket.state.old_formats import is_done_under_another_key
 from ecomarket.state.people import SignUp, Verdict
 from ecomarket.state.sqlite_uri import sqlite_uri
 
-TABLE = """CREATE TABLE IF NOT EXISTS done (
-    event_id BLOB PRIMARY KEY, done_at INTEGER NOT NULL, person INTEGER) WITHOUT ROWID;"""
 _LOCK_TIMEOUT_S = 0.5  # for forget_start_at_exit()
 
 
@@ -72,7 +59,7 @@ class Ledger(StateFile, SQLiteLedger):
         super().__init__(path, TABLE + tables, stop_wanted)
         if not for_report:
             self.add_missing_column("done", "person", "INTEGER")
-            people_migration.migrate(self)
+            old_formats.migrate(self)
 
     def handle(self, event: Event, handler: Callable[[Event, sqlite3.Connection], str]) -> str:
         began_at = time.monotonic()
@@ -109,15 +96,14 @@ class Ledger(StateFile, SQLiteLedger):
 
     def _note_id(self, event: Event, checksum: int) -> bool:
         """Add the event's own row, or return False if it is done. Raises ReusedId."""
-        key = _row_key(event, self.scope)
-        if isinstance(key, str) and self._is_done_under_another_key(event):
+        key = event_key(event, self.scope)
+        if isinstance(key, str) and is_done_under_another_key(self, event, self.scope):
             return False
         insert = "INSERT OR IGNORE INTO done VALUES (?, ?, ?)"
         if self.execute(insert, key, int(time.time()), checksum).rowcount:
             return True
         [stored] = self.execute("SELECT person FROM done WHERE event_id = ?", key).fetchone()
-        # A row of format 10 has the checksum of the person, whatever the type of its event.
-        if stored not in (None, checksum, checksums.of_person(event)):
+        if stored != checksum and not old_formats.is_row_of(event, stored):
             raise ReusedId(
                 f"el id {shown(event.id)} ya se usó con otra persona, otros datos u otro tipo de"
                 " evento. ¿Es el mismo evento, enviado otra vez? Entonces descártalo. Si es otro,"
@@ -129,23 +115,11 @@ class Ledger(StateFile, SQLiteLedger):
         """Return whether once() would not call the handler for this event."""
         if _is_sign_up(event) and SignUp(self, event, self.scope).verdict() is not Verdict.COUNTS:
             return True
-        return self._has_row(_row_key(event, self.scope)) or self._is_done_under_another_key(event)
+        key = event_key(event, self.scope)
+        return self._has_row(key) or is_done_under_another_key(self, event, self.scope)
 
     def _has_row(self, key: bytearray | str) -> bool:
         return bool(self.execute("SELECT 1 FROM done WHERE event_id = ?", key).fetchone())
-
-    def _is_done_under_another_key(self, event: Event) -> bool:
-        """Look for a row without a person that covers the event, as the table at the top says."""
-        if self.scope and self._fraction_of(_row_key(event, scope="")) == 0.25:
-            return True
-        uuid = as_uuid(event.id)  # Each row with a whole done_at has a UUID as its key.
-        return uuid is not None and self._fraction_of(uuid.bytes) == 0
-
-    def _fraction_of(self, key: bytes | bytearray | str) -> float | None:
-        """Return the fraction of done_at, or None if no row without a person has this key."""
-        select = "SELECT done_at FROM done WHERE event_id = ? AND person IS NULL"
-        row = self.execute(select, key).fetchone()
-        return row[0] % 1 if row else None
 
     def forget_start_at_exit(self, key: str) -> None:
         """Delete a count of crash_loop.py within a handler: a second Ctrl-C ends the process."""
@@ -158,12 +132,3 @@ class Ledger(StateFile, SQLiteLedger):
 
 def _is_sign_up(event: Event) -> bool:
     return canonical_type(event.type) == USER_CREATED
-
-
-def _row_key(event: Event, scope: str) -> bytearray | str:
-    """Return the key of the event's row. It begins with the id, so recent rows stay together."""
-    key = f"{event.key}\t{scope}" if scope else event.key
-    if UUID.fullmatch(key):
-        # uuid.UUID().bytes is slow, and for bytes sqlite3 first looks for an adapter.
-        return bytearray.fromhex(key.replace("-", ""))
-    return key

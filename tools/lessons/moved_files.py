@@ -43,6 +43,7 @@ MOVED = {
     "ecomarket/mail.py": "ecomarket/mail/__init__.py",
     "ecomarket/maildir.py": "ecomarket/state/maildir.py",
     "ecomarket/smtplib_host.py": "ecomarket/mail/_client.py",
+    "ecomarket/state/people_migration.py": "ecomarket/state/old_formats.py",
     "ecomarket/web/_bad_json.py": "ecomarket/web/_json_body.py",
 }
 # These files still exist, but some of their lines are now in others. The order is the earlier one.
@@ -53,9 +54,15 @@ SPLIT = {
         "ecomarket/formats/user_input.py",
         "ecomarket/formats/ids.py",
     ),
+    "ecomarket/state/ledger.py": (
+        "ecomarket/state/ledger.py",
+        "ecomarket/state/old_formats.py",
+        "ecomarket/state/ledger_rows.py",
+    ),
     "ecomarket/state/people.py": (
         "ecomarket/state/people.py",
-        "ecomarket/state/people_migration.py",
+        "ecomarket/state/ledger_rows.py",
+        "ecomarket/state/old_formats.py",
     ),
     "ecomarket/mail/__init__.py": (
         "ecomarket/mail/_errors.py",
