@@ -145,6 +145,8 @@ class Consumer(Subscriber):
         maildir.add_from_files(ledger, options.settings.state_dir)
         if options.report:  # all its figures are of one moment, even while a consumer works
             ledger.db.execute("BEGIN")
+        else:
+            ledger.mark_start()
         return ledger
 
     def basic_consume(self, queue: str, prefetch_count: int = 200) -> Iterator[Delivery]:

@@ -20,7 +20,7 @@ from common.ledger.sqlite_errors import (
     reproduce_file_error,
     result_code,
 )
-from ecomarket.state import row_counts
+from ecomarket.state import commit_marks, row_counts
 from ecomarket.state.damage import READ_ERRORS, has_damaged_header_or_schema
 from ecomarket.state.tables import describe_column_differences, expected_and_actual_columns
 from ecomarket.state.wal import WalDatabaseFile
@@ -64,7 +64,19 @@ class StateFile(SharedFile):
         except OSError as error:
             raise _unwritable_error(self.path, error) from None
         with state_errors(self.path):
+            commit_marks.require_own_wal(self.path)
             super().open(tables)
+
+    def write_mark(self) -> None:
+        """Call it in each transaction that writes (state/commit_marks.py)."""
+        self.execute(commit_marks.NEW_MARK)
+
+    def outdate_backups(self) -> None:
+        """Move the committed mark into the main file, so that the -wal fits no earlier copy of it.
+
+        If another program is in the way, or the disk is full, a later checkpoint does that."""
+        with suppress(sqlite3.Error):
+            self.db.execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchall()
 
     def add_missing_column(self, table: str, column: str, column_type: str) -> None:
         """Migrate a table of an earlier format. Its stored rows get NULL in the new column."""
@@ -133,11 +145,8 @@ class Database:
         self._lock = threading.RLock()
         self._closed = threading.Event()
         if self._file and self._file.has_mismatched_wal():
-            raise StateError(
-                f"El archivo {self._path} se ha sustituido, y {name}-wal guarda cambios del"
-                f" anterior. Si restauraste una copia, aparta {name}-wal, sin borrarlo, y arranca"
-                f" de nuevo; si no has tocado el archivo, borra {name}-mark."
-            )
+            untouched = f"si no has tocado el archivo, borra {name}-mark"
+            raise StateError(f"{_explain_foreign_wal(self._path)}; {untouched}.")
         with state_errors(self._path):
             _ServiceFile(self._path, tables).db.close()
             self._db = sqlite3.connect(
@@ -150,6 +159,8 @@ class Database:
 
     def __enter__(self) -> Database:
         with suppress(StateError):  # The first transaction that meets the fault reports it.
+            if self._file:
+                _wait_for_write_lock(self._path)
             self._checkpoint()
         threading.Thread(target=self._checkpoint_until_closed, daemon=True).start()
         return self
@@ -257,6 +268,13 @@ class Database:
                 raise fault from None
 
 
+def _wait_for_write_lock(path: Path) -> None:
+    """Opening a file whose tables exist only reads it, and so passes another program's write."""
+    file = StateFile(path)
+    with closing(file.db):
+        file.execute("BEGIN IMMEDIATE")
+
+
 def _require_matching_tables(path: Path, tables: str) -> None:
     """Raise StateError if the file's tables do not match those that `tables` creates.
 
@@ -286,6 +304,8 @@ def problem(path: Path, error: BaseException) -> BaseException:
 
     Pass only an error of the kit's own statements. For the program's code, see
     reproduce_file_error()."""
+    if isinstance(error, commit_marks.ForeignWal):
+        return StateError(f"{_explain_foreign_wal(path)}.")
     code = result_code(error)
     if code == sqlite3.SQLITE_AUTH:  # Ledger.once() forbids commit and rollback.
         return PermanentError(_HANDLER_COMMITS)
@@ -297,6 +317,13 @@ def problem(path: Path, error: BaseException) -> BaseException:
         code = sqlite3.SQLITE_CORRUPT
     advice = _UNFINISHED_WRITE_ADVICE if is_unfinished_write(error) else _ADVICE.get(code)
     return unusable_file_error(path, advice) if advice else error
+
+
+def _explain_foreign_wal(path: Path) -> str:
+    return (
+        f"El archivo {path} se ha sustituido, y {path.name}-wal guarda cambios del anterior. Si"
+        f" restauraste una copia, aparta {path.name}-wal, sin borrarlo, y arranca de nuevo"
+    )
 
 
 def unusable_file_error(path: Path, advice: str) -> StateError:

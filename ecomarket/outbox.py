@@ -24,6 +24,7 @@ from ecomarket import EXCHANGE, routing_key
 from ecomarket.database import StateError, StateFile, state_errors
 from ecomarket.events import Event, properties, stored
 from ecomarket.formats.ids import id_of
+from ecomarket.state import commit_marks
 from terminal.config import ScriptSettings
 from terminal.exit_codes import EXIT_INTERRUPTED
 from terminal.urls import BrokerUrl, addresses_of
@@ -73,7 +74,8 @@ class Outbox(StateFile):
     Until aim_at() is called, new rows record no destination, and messages() leaves none out."""
 
     def __init__(self, state_dir: Path):
-        super().__init__(state_dir / "publisher.db", TABLE)
+        super().__init__(state_dir / "publisher.db", TABLE + commit_marks.TABLE)
+        self._has_written = False
         self.add_missing_column("envelopes", "vhost", "TEXT")
         self.add_missing_column("envelopes", "broker", "TEXT")
         # The destination that each new row records
@@ -99,6 +101,7 @@ class Outbox(StateFile):
         entries = list(events)
         with state_errors(self.path), self.db:  # commits, or rolls back
             self._take_lock()
+            self.write_mark()
             for ids in batched(confirmed, _ROWS_AT_ONCE, strict=False):
                 marks = ", ".join("?" * len(ids))
                 self.db.execute(f"DELETE FROM unconfirmed WHERE event_id IN ({marks})", ids)
@@ -107,6 +110,9 @@ class Outbox(StateFile):
                 self._add(chunk)
             pairs = [entry for entry in entries if not isinstance(entry, OutboxEntry)]
             self.db.executemany("INSERT OR IGNORE INTO unconfirmed VALUES (?, ?)", pairs)
+        if not self._has_written:
+            self._has_written = True
+            self.outdate_backups()
         if entries:  # No event may be sent unless --resume can find it.
             self._require_file()
 

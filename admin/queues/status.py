@@ -1,6 +1,5 @@
 """The kit's queues on the broker: which exist, how many messages they hold, and what differs."""
 
-import sqlite3
 import time
 from contextlib import closing, suppress
 from dataclasses import dataclass
@@ -13,8 +12,8 @@ from admin.queues.queue_statistics import Management
 from common import exchange
 from common.plumbing.channels import Connection
 from ecomarket import CONSUMERS
+from ecomarket.state.commit_marks import open_existing
 from ecomarket.state.damage import READ_ERRORS
-from ecomarket.state.sqlite_uri import sqlite_uri
 from terminal.broker.asking import ask
 from terminal.config import ScriptSettings
 from terminal.ownership import Probe
@@ -134,8 +133,7 @@ def _read_recorded_retry_delays(
         file = settings.state_dir / f"{consumer}.db"
         with (
             suppress(*READ_ERRORS),
-            # With mode=ro, SQLite would leave a -shm file behind.
-            closing(sqlite3.connect(sqlite_uri(file, "mode=rw"), uri=True)) as db,
+            closing(open_existing(file)) as db,
         ):
             delays |= {delay for [delay] in db.execute("SELECT delay_s FROM retry_delays")}
     return delays

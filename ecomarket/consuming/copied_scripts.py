@@ -11,7 +11,6 @@ to the first script that runs with a durable queue. The claim ends when its file
 longer has the name, and the next script of that name takes the row over.
 """
 
-import sqlite3
 import sys
 from collections.abc import Iterator
 from contextlib import closing, suppress
@@ -24,9 +23,9 @@ from ecomarket import CONSUMERS
 from ecomarket.consuming.script_names import may_have_name
 from ecomarket.formats.ids import new_id
 from ecomarket.scripts import CONSUMER_SCRIPTS
+from ecomarket.state.commit_marks import open_existing
 from ecomarket.state.damage import READ_ERRORS
 from ecomarket.state.ledger import Ledger
-from ecomarket.state.sqlite_uri import sqlite_uri
 from terminal.config import ROOT, TOPOLOGY_FILE
 
 TABLE = "CREATE TABLE IF NOT EXISTS kit_scripts (file TEXT, queue TEXT UNIQUE, scope TEXT);"
@@ -175,8 +174,7 @@ def _claimants_in(state_dir: Path) -> Iterator[_Script]:
         if file.stem != "users":  # The service must be the first to open its file (wal.py).
             with (
                 suppress(*READ_ERRORS),  # It is no ledger, or a damaged one.
-                # With mode=ro, SQLite would leave a -shm file behind.
-                closing(sqlite3.connect(sqlite_uri(file, "mode=rw"), uri=True)) as db,
+                closing(open_existing(file)) as db,
             ):
                 yield from [_Script(file.stem, *row) for row in db.execute(_CLAIMANT)]
 

@@ -17,7 +17,7 @@ from common.ledger.sqlite import LOCK_POLL_S
 from common.ledger.sqlite_errors import is_lock_error
 from ecomarket.database import StateFile, problem, state_errors
 from ecomarket.events import as_message
-from ecomarket.state.sqlite_uri import sqlite_uri
+from ecomarket.state.commit_marks import open_existing
 
 DRAIN_TIMEOUT_S = 0.4  # how long a consumer that ends waits for its table to be empty
 POLL_S = 0.02
@@ -76,7 +76,7 @@ def _count_rows(path: Path, table: str) -> int:
 
 
 def _fetch_rows(path: Path, query: str) -> list[Any]:
-    with state_errors(path), closing(sqlite3.connect(sqlite_uri(path, "mode=rw"), uri=True)) as db:
+    with state_errors(path), closing(open_existing(path)) as db:
         return db.execute(query).fetchall()
 
 
@@ -85,4 +85,5 @@ def _delete_events(path: Path, table: str, event_ids: list[str]) -> None:
     with state_errors(path), closing(file.db):
         file.execute("BEGIN IMMEDIATE")  # It waits for its turn, as a second consumer does.
         file.db.executemany(f"DELETE FROM {table} WHERE event_id = ?", zip(event_ids))
+        file.write_mark()
         file.execute("COMMIT")

@@ -19,7 +19,7 @@ from common.ledger.sqlite import SQLiteLedger
 from ecomarket.database import StateError, StateFile, unusable_file_error
 from ecomarket.events import Event
 from ecomarket.formats.fields import USER_CREATED, canonical_type, shown
-from ecomarket.state import checksums, old_formats
+from ecomarket.state import checksums, commit_marks, old_formats
 from ecomarket.state.ledger_rows import TABLE, event_key
 from ecomarket.state.old_formats import is_done_under_another_key
 from ecomarket.state.people import SignUp, Verdict
@@ -56,10 +56,23 @@ class Ledger(StateFile, SQLiteLedger):
         self.consumer = consumer
         self.scope = ""  # An event is done once in each scope (../consuming/copied_scripts.py).
         self.slowest_handler_s = 0.0  # For so long, no other process could write.
-        super().__init__(path, TABLE + tables, stop_wanted)
+        self._writes_marks = not for_report
+        marks = commit_marks.TABLE if self._writes_marks else ""
+        super().__init__(path, TABLE + marks + tables, stop_wanted)
         if not for_report:
             self.add_missing_column("done", "person", "INTEGER")
             old_formats.migrate(self)
+
+    def mark_start(self) -> None:
+        """Give the -wal a mark that fits no earlier copy of the file, even if no event comes."""
+        self.write_mark()
+        self.outdate_backups()  # This empties the -wal.
+        self.write_mark()
+
+    def commit(self) -> None:
+        if self._writes_marks and self.db.in_transaction:
+            self.write_mark()
+        super().commit()
 
     def handle(self, event: Event, handler: Callable[[Event, sqlite3.Connection], str]) -> str:
         began_at = time.monotonic()

@@ -9,6 +9,7 @@ from contextlib import closing, suppress
 from pathlib import Path
 
 from terminal import console
+from ecomarket.state.commit_marks import open_existing
 from ecomarket.state.damage import READ_ERRORS
 
 ColumnsByTable = dict[str, list[str]]  # by table
@@ -16,7 +17,7 @@ ColumnsByTable = dict[str, list[str]]  # by table
 
 def expected_and_actual_columns(path: Path, tables: str) -> tuple[ColumnsByTable, ColumnsByTable]:
     """Return the columns that the SQL `tables` creates, and those of the file."""
-    with closing(sqlite3.connect(":memory:")) as new, closing(sqlite3.connect(path)) as db:
+    with closing(sqlite3.connect(":memory:")) as new, closing(open_existing(path)) as db:
         new.executescript(tables)
         return _columns_by_table(new), _columns_by_table(db)
 

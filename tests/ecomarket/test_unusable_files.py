@@ -151,6 +151,19 @@ def test_after_ctrl_c_the_outbox_still_waits_for_the_turn_of_another_publisher(
         assert outbox.count() == 1
 
 
+def test_the_service_waits_at_its_start_for_another_programs_write_and_its_report_does_not(
+    tmp_path, monkeypatch
+):
+    Database(tmp_path, "users.db", users_service.TABLES).close()
+    with closing(sqlite3.connect(tmp_path / "users.db")) as other:
+        other.execute("BEGIN IMMEDIATE")
+        monkeypatch.setattr(StateFile, "still_locked", lambda *_: other.rollback())
+        users = Database(tmp_path, "users.db", users_service.TABLES)
+        assert users_service.report(users) == {"users": 0, "waiting": 0} and other.in_transaction
+        with users:
+            assert not other.in_transaction
+
+
 def test_the_service_waits_at_its_start_for_a_file_that_it_cannot_even_read(tmp_path, monkeypatch):
     with closing(sqlite3.connect(tmp_path / "users.db")) as other:
         other.executescript(users_service.TABLES + "BEGIN EXCLUSIVE;")

@@ -5,7 +5,6 @@ printed for each event, and the points that loyalty has given.
 """
 
 import json
-import sqlite3
 import threading
 from contextlib import closing, suppress
 from pathlib import Path
@@ -15,8 +14,8 @@ from terminal import console
 from ecomarket import CONSUMERS
 from ecomarket.events import stored
 from ecomarket.scripts import CONSUMER_SCRIPTS
+from ecomarket.state.commit_marks import open_existing
 from ecomarket.state.damage import READ_ERRORS
-from ecomarket.state.sqlite_uri import sqlite_uri
 from tools.board.validation import MAX_EVENTS
 from tools.trace.log.messages import MAX_NAME, clean_for_display
 
@@ -100,7 +99,7 @@ class ScriptActivityTracker:
     def read_unconfirmed_events(self) -> UnconfirmedEvents:
         """Return the events that level 3 keeps in its outbox, or none if it cannot be read."""
         try:
-            with closing(sqlite3.connect(sqlite_uri(self._outbox, "mode=rw"), uri=True)) as db:
+            with closing(open_existing(self._outbox)) as db:
                 [count] = db.execute("SELECT count(*) FROM unconfirmed").fetchone()
                 oldest = db.execute(
                     "SELECT event_id, body FROM unconfirmed ORDER BY rowid LIMIT ?", [MAX_NAMES]
@@ -115,8 +114,7 @@ class ScriptActivityTracker:
         if not self._accounts.exists():
             return 0
         try:
-            # mode=ro would leave a -shm file behind.
-            with closing(sqlite3.connect(sqlite_uri(self._accounts, "mode=rw"), uri=True)) as db:
+            with closing(open_existing(self._accounts)) as db:
                 return int(db.execute("SELECT total(points) FROM accounts").fetchone()[0])
         except READ_ERRORS:
             return None

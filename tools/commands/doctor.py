@@ -207,6 +207,7 @@ def ledger_problem(file: Path) -> str:
     try:
         import sqlite3
 
+        from ecomarket.state.commit_marks import ForeignWal, open_existing
         from ecomarket.state.damage import READ_ERRORS, has_damaged_header_or_schema
     except ImportError:
         return ""  # sqlite() reports it
@@ -215,8 +216,13 @@ def ledger_problem(file: Path) -> str:
     if not os.access(file, os.R_OK | os.W_OK):
         return "falta permiso para leerlo o escribirlo: cambia sus permisos"
     try:
-        with closing(sqlite3.connect(file)) as db:
+        with closing(open_existing(file)) as db:
             [verdict] = db.execute("PRAGMA quick_check(1)").fetchone()
+    except ForeignWal:
+        return (
+            f"se ha sustituido, y {file.name}-wal guarda cambios del anterior: si restauraste una"
+            f" copia, aparta {file.name}-wal, sin borrarlo"
+        )
     except READ_ERRORS as error:
         if isinstance(error, sqlite3.OperationalError) and not has_damaged_header_or_schema(file):
             return f"SQLite no lo abre ({error}): cierra el programa que lo use, o cambia STATE_DIR"
