@@ -43,6 +43,29 @@ def test_an_ambiguous_header_completes_the_given_names(tmp_path, header):
 
 
 @pytest.mark.parametrize(
+    "header",
+    [
+        "apellido_materno;apellido_paterno;nombre",
+        "Segundo apellido;Primer apellido;Nombre",
+        "2.º apellido del alumno;1er apellido del alumno;Nombre",
+        "APELLIDO2;APELLIDO1;NOMBRE",
+        "Ap. Mat.;Ap. Pat.;Nombre",
+        "Materno;Paterno;Nombres",
+        "Segon cognom;Cognom;Nom",
+    ],
+)
+def test_the_labels_give_the_order_of_the_surnames(tmp_path, header):
+    assert names_in(tmp_path, header, "García;López;Ana María", "García;López;Íñigo") == SIBLINGS
+
+
+@pytest.mark.parametrize(
+    "header", ["Nombre;Apellido;Apellido", "Nome;Sobrenome materno;Sobrenome paterno"]
+)
+def test_surnames_whose_labels_give_no_order_keep_that_of_their_columns(tmp_path, header):
+    assert names_in(tmp_path, header, "Ana María;López;García", "Íñigo;López;García") == SIBLINGS
+
+
+@pytest.mark.parametrize(
     "header", ["First Name [Required],Last Name [Required]", "Nombre/s,Apellidos/s"]
 )
 def test_a_header_with_an_importers_ending_is_read(tmp_path, header):

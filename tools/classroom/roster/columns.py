@@ -160,6 +160,23 @@ def is_meeting(header: CsvRow) -> bool:
     return any(map(MEETING_COLUMN.fullmatch, map(_label, header.cells)))
 
 
+@lru_cache(maxsize=10)
+def columns_in_name_order(header: CsvRow) -> list[int]:
+    """Return the positions of the columns, with the surnames in the order that their labels give.
+
+    A Brazilian name usually has the mother's surname first, so those columns keep their order."""
+
+    def place_in_name(column: int) -> int:
+        if column_kinds(header)[column] != SURNAMES:
+            return 0
+        label = _label(header.cells[column])
+        if number := re.search(r"\d", label):
+            return int(number[0])
+        return 2 if re.search("seg|(?<!sobrenome )mat", label) else 1
+
+    return sorted(range(len(header.cells)), key=place_in_name)
+
+
 def has_first_surname(header: CsvRow) -> bool:
     """Return False if the only surname is the second or maternal one, which a name may omit."""
     labels = (cell for cell, kind in zip(header.cells, column_kinds(header)) if kind == SURNAMES)

@@ -13,6 +13,7 @@ from tools.classroom.roster.columns import (
     UNKNOWN_COLUMNS,
     column_kind,
     column_kinds,
+    columns_in_name_order,
     count_name_headers,
     has_all_surnames,
     has_first_surname,
@@ -45,8 +46,10 @@ def name_parts(line: CsvRow, header: CsvRow) -> dict[str, list[str]]:
         if later < len(cells) and holds_the_other(cells[first], cells[later]):
             longer = max(cells[first], cells[later], key=lambda cell: len(spell(cell)))
             cells[first], cells[later] = longer, ""
-    for label, kind, cell in zip(header.cells, column_kinds(header), cells):
-        if kind and cell and (column_kind(label) or not re.search(r"\d", cell)):
+    kinds = column_kinds(header)
+    for column in columns_in_name_order(header):
+        kind, cell = kinds[column], cells[column] if column < len(cells) else ""
+        if kind and cell and (column_kind(header.cells[column]) or not re.search(r"\d", cell)):
             parts[kind].append(cell)
     return parts
 
