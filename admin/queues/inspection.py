@@ -27,6 +27,7 @@ from terminal.management import ManagementClient, NoApiAnswers, ask_any_api
 from terminal.ownership import Declaration, Probe
 from terminal.sentences.declarations import (
     ALTERNATE_ADVICE,
+    WAYS_TO_KEEP,
     difference,
     differences,
     is_about_alternate_exchange,
@@ -36,10 +37,7 @@ TYPES_WITH_KEYS = "direct", "topic"  # The other types of exchange do not route 
 # RabbitMQ also answers 404 for a queue that exists, if its node or its process is down.
 NOT_ANSWERING = re.compile("home node|has crashed|process is stopped|due to timeout")
 CREATE = "Lo que falta lo crea python setup_queues.py."
-RESET = (
-    "Usa los ajustes con los que se creó (QUEUE_TYPE, RETRY_DELAYS), o bórralo todo y créalo de"
-    " nuevo con python setup_queues.py --reset."
-)
+RESET = f"{WAYS_TO_KEEP} Para borrarlo todo y crearlo de nuevo: python setup_queues.py --reset."
 
 
 class Inspection:

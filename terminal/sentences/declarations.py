@@ -21,6 +21,11 @@ RESET_ADVICE = (
     " python setup_queues.py --reset, que las borra y las crea de nuevo (con --force, también"
     " borra los mensajes que queden)."
 )
+# The kit's classic queues look like a student's, so this serves the owner of either.
+WAYS_TO_KEEP = (
+    "Si lo que hay lo creó el kit con otro QUEUE_TYPE, basta con que uses ese. Si es de tu"
+    " programa, consérvalo: dale al kit otro vhost en RABBITMQ_URL."
+)
 _ONLY_DURABLE = (
     "Una cola quorum es siempre durable, sin exclusive ni auto_delete: para probar esas opciones,"
     " quita también arguments de queue_declare."
@@ -39,10 +44,10 @@ class Difference(NamedTuple):
 class QueuesDiffer(BrokerRefuses):
     """Queues that a script needs exist with other arguments, so it has declared nothing.
 
-    `said` has the broker's words for each difference, by queue. `are_kits` means that the kit made
-    these queues, with other settings."""
+    `said` has the broker's words for each difference, by queue. `fit_kit` means that the kit could
+    use these queues with another QUEUE_TYPE."""
 
-    def __init__(self, said: dict[str, list[str]], are_kits: bool, url: str) -> None:
+    def __init__(self, said: dict[str, list[str]], fit_kit: bool, url: str) -> None:
         by_difference: dict[tuple[object, ...], list[str]] = {}
         for queue, texts in said.items():
             by_difference.setdefault(tuple(map(_without_name, texts)), []).append(queue)
@@ -51,11 +56,13 @@ class QueuesDiffer(BrokerRefuses):
             clauses.append(differences(said[first]))
             if others:
                 clauses.append(f"lo mismo pasa con {', '.join(others)}")
-        advice = advice_for_conflict(" ".join(texts[0] for texts in said.values()))
-        if not are_kits:
+        deletion = _advice_to_delete(" ".join(texts[0] for texts in said.values()))
+        if fit_kit:
+            advice = _after_ways_to_keep(deletion)
+        else:
             advice = (
                 "El kit no ha cambiado ni borrado las colas de tu programa: para conservarlas,"
-                f" dale al kit otro vhost en RABBITMQ_URL. ¿Prefieres las del kit? {advice}"
+                f" dale al kit otro vhost en RABBITMQ_URL. ¿Prefieres las del kit? {deletion}"
             )
         text = "; ".join(clauses)
         # The text of another kind of broker does not begin with the queue's name.
@@ -101,9 +108,16 @@ def is_about_alternate_exchange(said: str) -> bool:
 
 
 def advice_for_conflict(reply_text: str) -> str:
-    """Return what to do about a queue or an exchange that is declared differently.
+    """Return what to do about a queue or an exchange that is declared differently."""
+    deletion = _advice_to_delete(reply_text)
+    return _after_ways_to_keep(deletion) if "for queue '" in reply_text else deletion
 
-    Advise a deletion first: it always works, and no setting accepts another program's queue."""
+
+def _after_ways_to_keep(deletion: str) -> str:
+    return f"{WAYS_TO_KEEP} ¿Prefieres empezar de cero? {deletion}"
+
+
+def _advice_to_delete(reply_text: str) -> str:
     queues = re.findall(r"for queue '(.+?)' in vhost", reply_text)
     if queues and not any(map(_is_recreated_by_reset, queues)):
         return (
@@ -115,8 +129,6 @@ def advice_for_conflict(reply_text: str) -> str:
             f"{RESET_ADVICE} Para no borrar nada, dale otro nombre a EXCHANGE en {TOPOLOGY_FILE}."
             " Si un script escribe otro tipo en su exchange_declare, pon ahí EXCHANGE_TYPE."
         )
-    if "'x-queue-type'" in reply_text and "current is none" not in reply_text:
-        return f"{RESET_ADVICE} Si las creó el kit con otro QUEUE_TYPE, basta con que uses ese."
     return RESET_ADVICE
 
 

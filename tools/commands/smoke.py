@@ -1,7 +1,7 @@
 """`kit.py smoke`: test a broker in seconds, without touching anything of other people's."""
 
 from argparse import Namespace
-from dataclasses import asdict
+from dataclasses import asdict, replace
 
 from terminal import config, console
 from admin.queues.findings import FAILED, NOT_CHECKED, OK, WARNING, print_finding
@@ -17,25 +17,27 @@ from tools.smoke.checks import SmokeTest, StepResult
 
 def run(arguments: Namespace) -> int:
     settings = config.load(vars(arguments))
-    steps = []
+    steps: list[StepResult] = []
     for step in SmokeTest(settings, arguments.prefix, arguments.timeout):
-        print_step(step)
+        print_step(step, advised={earlier.finding.advice for earlier in steps})
         steps.append(step)
     code, sentence = exit_code_and_summary(steps)
     console.print_line(sentence, "ok" if code == EXIT_OK else "error")
     return code
 
 
-def print_step(step: StepResult) -> None:
+def print_step(step: StepResult, advised: set[str]) -> None:
+    """A person reads each advice once. A line of JSON may be read alone, so it keeps its own."""
+    finding = replace(step.finding, advice="") if step.finding.advice in advised else step.finding
     if console.is_json_mode():
         fields = {"step": step.name, "ms": step.ms, **asdict(step.finding)}
         if step.greeting:
             fields |= {"product": step.greeting.product, "version": step.greeting.version}
         console.print_json(fields)
     elif step.ms is None:
-        print_finding(step.finding, step.title)
+        print_finding(finding, step.title)
     else:
-        print_finding(step.finding, f"{step.title} ({step.ms} ms)")
+        print_finding(finding, f"{step.title} ({step.ms} ms)")
 
 
 def exit_code_and_summary(steps: list[StepResult]) -> tuple[int, str]:
