@@ -75,7 +75,7 @@ def parsed(argv):
             ("--check", "compara con lo que debe haber; código 1 si difiere"),
             ("--dry-run", "dice qué crearía, sin crear nada"),
             ("--free", "borra las colas del kit, y no las crea de nuevo;"
-             " pregunta si tienen mensajes"),
+             " pregunta si tienen mensajes o son clásicas"),
             ("--reset", "borra todo y lo crea de nuevo; pregunta antes")):
         action.add_argument(flag, action="store_true", help=words)
     action.add_argument(

@@ -56,6 +56,7 @@ QUESTIONS = {
     "reset_with_force": ["deletion._require_confirmation"],
     "remove_a_consumer": ["deletion._require_confirmation"],
     "free_the_names": ["deletion._require_confirmation"],
+    "free_an_empty_classic_queue": ["deletion._require_confirmation"],
 }
 NOT_QUESTIONS = {
     "_reaper.main",  # it waits for a pipe to close
@@ -422,4 +423,14 @@ def free_the_names(kit):
     with kit.channel() as channel:
         exchange.declare_queue(channel, exchange.topology(kit.settings)[0])
     kit.publish_event(queue="dead_letter_queue")
+    return Scene(kit, "setup_queues.py --free", lambda: queues(kit))
+
+
+@pytest.fixture
+def free_an_empty_classic_queue(kit):
+    kit = kit.using(queue_type="classic")
+    with kit.channel() as channel:
+        channel.queue_declare(
+            "email_queue", durable=True, arguments=exchange.work_arguments(kit.settings)
+        )
     return Scene(kit, "setup_queues.py --free", lambda: queues(kit))

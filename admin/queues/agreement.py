@@ -44,6 +44,14 @@ def why_kept(queues: list[str]) -> str:
     )
 
 
+def describe_classic_queues(queues: list[str]) -> str:
+    """Return the sentence about the queues of a deletion that only look like the kit's."""
+    return (
+        "Estas colas son clásicas, y sus argumentos no dicen si son del kit o de tu programa:"
+        f" {', '.join(queues)}."
+    )
+
+
 def describe_dead_letters(count: int) -> str:
     """Return the sentence about the dead letters of a deletion. Any service may share their queue.
 

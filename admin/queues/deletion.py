@@ -7,7 +7,13 @@ from functools import partial
 
 from terminal import console, questions
 from admin.queues import diagrams, foreign_bindings, status, transit
-from admin.queues.agreement import Agreement, delete_agreed_queues, describe_dead_letters, why_kept
+from admin.queues.agreement import (
+    Agreement,
+    delete_agreed_queues,
+    describe_classic_queues,
+    describe_dead_letters,
+    why_kept,
+)
 from admin.queues.inspection import named_keys
 from admin.queues.queue_statistics import Management
 from admin.queues.status import Found
@@ -18,6 +24,7 @@ from terminal.broker.greeting import require_quorum_queues
 from terminal.config import TOPOLOGY_FILE, KitError, ScriptSettings
 from terminal.config.url_parts import NAME_BYTES
 from terminal.exit_codes import EXIT_OK, EXIT_PARTLY
+from terminal.ownership import Probe
 
 
 def delete_topology(options: Namespace) -> int:
@@ -57,16 +64,16 @@ def remove_consumer(options: Namespace) -> int:
 
 
 def delete_queues(
-    options: Namespace, look: Callable[[Connection], list[Found]], are_kits: bool = False
+    options: Namespace, look: Callable[[Connection], list[Found]], fit_kit: bool = False
 ) -> int:
     """Delete the queues that look() finds, as --force and --yes allow, and return the exit code.
 
-    With `are_kits`, they are provably the kit's. Then only their messages need a yes, and no
-    --force.
+    With `fit_kit`, they have the kit's arguments. Then nothing needs --force, and only messages and
+    classic queues need a yes.
 
     A question is asked without a connection, which would not outlive a long silence. If the queues
     hold more after the answer, it is asked again. Raises KitError if nothing is deleted."""
-    force = options.force or are_kits
+    force = options.force or fit_kit
     agreed: Agreement | None = None
     while True:
         with connect(options.settings) as connection:
@@ -77,8 +84,9 @@ def delete_queues(
                     "No se borra nada: esas colas tienen mensajes o consumidores. Para borrarlas"
                     " con todo, --force."
                 )
-            needs_no_question = are_kits and not any(state.messages for state in states)
-            is_covered = agreed is not None and _count_items_to_delete(states) <= agreed
+            classic = _find_unproven(connection, options.settings, states) if fit_kit else []
+            needs_no_question = fit_kit and not (classic or any(state.messages for state in states))
+            is_covered = agreed is not None and _count_items_to_delete(states, classic) <= agreed
             if options.yes or needs_no_question or is_covered:
                 if not is_covered:
                     _print_unseen_losses(options.settings, states)
@@ -90,9 +98,19 @@ def delete_queues(
             console.print_line("Las colas han cambiado desde la pregunta.", "warn")
         if of_others:
             console.print_line(of_others, "warn")
+        if classic:
+            console.print_line(describe_classic_queues(classic), "warn")
         _print_unseen_losses(options.settings, states)
         _require_confirmation(states)
-        agreed = _count_items_to_delete(states)
+        agreed = _count_items_to_delete(states, classic)
+
+
+def _find_unproven(
+    connection: Connection, settings: ScriptSettings, states: list[Found]
+) -> list[str]:
+    names = [state.queue.name for state in states]
+    with Probe(connection) as probe:
+        return [name for name in names if not probe.is_kits(settings, name)]
 
 
 def _print_busy_queues(states: list[Found]) -> bool:
@@ -124,9 +142,9 @@ def _require_confirmation(states: list[Found]) -> None:
         raise KitError("No se borra nada. Para no preguntar: --yes.")
 
 
-def _count_items_to_delete(states: list[Found]) -> Agreement:
+def _count_items_to_delete(states: list[Found], classic: list[str]) -> Agreement:
     """Count what the user is asked to give up: each queue, its messages and consumers."""
-    losses = Agreement()
+    losses = Agreement(("classic", name) for name in classic)
     for state in states:
         losses["queue", state.queue.name] = 1
         losses["message", state.queue.name] = state.messages

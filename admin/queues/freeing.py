@@ -1,5 +1,6 @@
 """Free the names of the kit's queues for another program, for `setup_queues.py --free` and for the
 board's button. Only queues with the kit's name and arguments are deleted, and never the exchange.
+A classic one may be the user's all the same, so it needs a yes.
 
 A program that would declare them again is found through the management API, which may take a few
 seconds to list a new one. Without that API, only the programs that read the queues are seen.
@@ -44,7 +45,7 @@ def free_names(options: Namespace) -> int:
         return states
 
     had_any = has_kit_queues(settings)
-    if had_any and (code := delete_queues(options, find_queues_to_delete, are_kits=True)):
+    if had_any and (code := delete_queues(options, find_queues_to_delete, fit_kit=True)):
         return code
     console.print_notice(outcome(settings, had_any))
     return cli.EXIT_OK
@@ -69,7 +70,7 @@ def kit_queues(
     """Return the existing queues that have the kit's names and arguments."""
     states = with_kit_names(connection, settings, surely)
     with Probe(connection) as probe:
-        return [state for state in states if probe.is_kits(settings, state.queue.name)]
+        return [state for state in states if probe.may_be_kits(settings, state.queue.name)]
 
 
 def has_kit_queues(settings: ScriptSettings) -> bool:
@@ -124,7 +125,7 @@ def outcome(settings: ScriptSettings, has_deleted: bool) -> str:
     with connect(settings) as connection:
         names = [state.queue.name for state in with_kit_names(connection, settings, surely=False)]
         with Probe(connection) as probe:
-            back = [name for name in names if probe.is_kits(settings, name)]
+            back = [name for name in names if probe.passes_for_kits(settings, name)]
     if back:
         raise KitError(
             f"Los nombres no están libres: un programa ha creado otra vez {', '.join(back)}."

@@ -8,7 +8,7 @@ from common import exchange
 from common.exchange import DEAD_LETTER_QUEUE
 from ecomarket import CONSUMERS
 from tests.support.board_process import Board
-from tests.support.names import declare_as_a_student, queues_of
+from tests.support.names import declare_a_project, declare_as_a_student, queues_of
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.slow
@@ -16,6 +16,7 @@ pytestmark = pytest.mark.slow
 NAMES = {*CONSUMERS.values(), DEAD_LETTER_QUEUE}
 PUBLISH = {"do": "publish", "level": 1, "nombre": "Ana"}
 FREE = {"do": "free"}
+CLASSIC_LESSON = {"do": "lesson", "lesson": "03-reinicio.ini"}
 
 
 def board_of(kit) -> Board:
@@ -67,7 +68,8 @@ def test_one_button_frees_the_names_after_a_lesson_and_closing_does_not_take_the
     board.page.reply(do="lesson", lesson="03-reinicio.ini")  # it has classic queues
     board.page.reply(do="start", consumer="email")
     board.page.reply(**PUBLISH)
-    assert "ya puede usar sus nombres" in board.page.reply(**FREE)["line"]
+    assert "son clásicas" in board.page.reply(**FREE)["question"]
+    assert "ya puede usar sus nombres" in board.page.agree(**FREE)
     assert "playing" not in json.loads(board.page.ask(name="lesson")[1])
     declare_as_a_student(kit, *NAMES)
     assert board.page.do(do="leave")[0] == 200
@@ -80,7 +82,7 @@ def test_one_button_frees_the_names_after_a_lesson_and_closing_does_not_take_the
 def test_names_that_were_freed_in_a_terminal_stay_free_when_the_board_closes(kit):
     board = board_of(kit)
     board.page.reply(do="lesson", lesson="03-reinicio.ini")
-    kit.with_api().call_ok("setup_queues.py", "--free")
+    kit.with_api().call_ok("setup_queues.py", "--free", "--yes")
     assert board.process.interrupt() == 0
     assert queues_of(kit) <= {DEAD_LETTER_QUEUE}  # a classic one is no different from a student's
 
@@ -101,6 +103,70 @@ def test_freeing_waits_for_a_consumer_in_a_terminal_and_asks_about_messages_of_o
     assert kit.depth("analytics_queue") == 1
     assert "del kit: email_queue." in page.agree(**FREE)
     assert queues_of(kit) == {"email_queue"} and kit.depth("email_queue") == 1
+
+
+# ---------------------------------------------------------------- classic queues
+
+
+def rows_are(board: Board, kind: str, of_the_kit: bool) -> bool:
+    """Wait for a snapshot that has all the names, with this type and owner."""
+    wanted = {(name, kind, of_the_kit) for name in NAMES}
+    return bool(
+        board.scene(
+            lambda scene: (
+                {(row["name"], row["kind"], row["kit"]) for row in scene["queues"]} == wanted
+            )
+        )
+    )
+
+
+@pytest.mark.heavy(reason="CI has quicker tests of the board")
+def test_the_queues_of_a_project_are_drawn_as_its_own_and_no_button_touches_them_unasked(kit):
+    project, board = declare_a_project(kit), board_of(kit)
+    assert rows_are(board, "classic", of_the_kit=False)
+    assert "email_queue" in board.page.reply(**PUBLISH)["question"]
+    for request in FREE, CLASSIC_LESSON, {"do": "lesson", "lesson": "02-no-estaba.ini"}:
+        named = board.page.reply(**request)["question"].partition("son clásicas")[2]
+        assert all(name in named for name in project - {DEAD_LETTER_QUEUE})
+    assert queues_of(kit) == project and kit.depth("email_queue") == 0
+    board.page.agree(**FREE)
+    assert queues_of(kit) == {DEAD_LETTER_QUEUE}
+
+
+@pytest.mark.heavy(reason="CI has quicker tests of the board")
+def test_a_board_with_classic_settings_draws_them_as_the_kits_but_asks_to_delete_them(kit):
+    kit = kit.using(queue_type="classic")
+    kit.declare()
+    before, board = queues_of(kit), board_of(kit)
+    assert rows_are(board, "classic", of_the_kit=True)
+    for request in FREE, CLASSIC_LESSON:
+        assert "son clásicas" in board.page.reply(**request)["question"]
+    assert "line" in board.page.reply(**PUBLISH)
+    assert queues_of(kit) == before
+
+
+@pytest.mark.heavy(reason="CI has quicker tests of the board")
+def test_a_lessons_classic_queues_are_the_kits_and_are_replaced_unasked(kit):
+    board = board_of(kit)
+    assert "line" in board.page.reply(**CLASSIC_LESSON)
+    assert rows_are(board, "classic", of_the_kit=True)
+    for request in PUBLISH, CLASSIC_LESSON, {"do": "leave"}:
+        assert "line" in board.page.reply(**request)
+    kit.using(delays="1,2,4").with_api().call_ok("setup_queues.py", "--check")
+
+
+@pytest.mark.heavy(reason="CI has quicker tests of the board")
+def test_a_project_that_takes_the_freed_names_of_a_lesson_outlasts_the_board(kit):
+    board = board_of(kit)
+    board.page.reply(**CLASSIC_LESSON)
+    declare_as_a_student(kit, "facturas")  # Earlier snapshots lack it.
+    kit.with_api().call_ok("setup_queues.py", "--free", "--yes")
+    left = {"facturas", DEAD_LETTER_QUEUE}
+    board.scene(lambda scene: {row["name"] for row in scene["queues"]} == left)
+    project = declare_a_project(kit, delays_s=(1, 2, 4))
+    assert board.process.interrupt() == 0
+    assert declare_a_project(kit, delays_s=(1, 2, 4)) == project  # Quorum queues would refuse it.
+    assert "--reset" not in board.process.text()
 
 
 # ---------------------------------------------------------------- the student came first

@@ -105,6 +105,21 @@ def test_who_predicts_that_level_2_stays_beside_an_older_event_is_right(teacher:
 
 
 @pytest.mark.heavy(reason="it restarts the broker in a browser")
+def test_a_board_with_quorum_settings_shows_the_losses_of_experiment_3(teacher: Teacher) -> None:
+    teacher.kit = teacher.kit.using(queue_type="quorum")
+    teacher.open_the_board()
+    teacher.publish_in_a_terminal(level=1, count=5)
+    teacher.publish_in_a_terminal(level=2, count=5)
+    teacher.wait_for_a_count()
+    teacher.ask_for(do="broker", act="restart")  # The experiment does that without the page.
+    teacher.wait_for_a_count()
+    for queue in CONSUMERS.values():
+        teacher.sees_notes(queue, "10 antes del reinicio, 5 después", "5 perdidos")
+    expect(teacher.page.locator("#line")).to_contain_text("es una cola clásica")
+    expect(dot(teacher.page, "Ana").first).to_be_visible()
+
+
+@pytest.mark.heavy(reason="it restarts the broker in a browser")
 def test_the_losses_include_the_events_that_are_older_than_the_board(teacher: Teacher) -> None:
     teacher.publish_in_a_terminal(level=1, count=3)
     teacher.publish_in_a_terminal(level=2, count=2)

@@ -1,5 +1,6 @@
 """The kit and a student's program want the same queue names, and neither loses a queue to it."""
 
+import re
 from dataclasses import replace
 
 import pytest
@@ -10,7 +11,7 @@ from common.exchange import DEAD_LETTER_QUEUE as DLQ
 from common.exchange import EXCHANGE
 from ecomarket import CONSUMERS
 from terminal.exit_codes import EXIT_CHECK_FAILED
-from tests.support.names import declare_as_a_student, queues_of
+from tests.support.names import declare_a_project, declare_as_a_student, queues_of
 from tests.support.refusals import DEAD, EMAIL, PUBLISHER, SETUP, SIMULATOR, USER, assert_refused
 from tests.support.waiting import wait_until
 
@@ -49,17 +50,27 @@ def test_looking_at_an_empty_broker_takes_no_name(kit, tmp_path):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("queue_type", ["quorum", "classic"])
-def test_one_command_without_a_question_lets_a_student_declare_all_the_names(kit, queue_type):
+@pytest.mark.parametrize("queue_type, answer", [("quorum", {}), ("classic", {"typed": "s\n"})])
+def test_one_command_lets_a_student_declare_all_the_names(kit, queue_type, answer):
     kit.using(queue_type=queue_type, delays="7").declare()
     with kit.channel() as channel:
         channel.queue_declare("facturas", durable=True)
         channel.queue_bind("facturas", EXCHANGE)
-    assert "ya puede usar sus nombres" in kit.call_ok(*FREE).stdout
+    assert "ya puede usar sus nombres" in kit.call_ok(*FREE, **answer).stdout
     assert queues_of(kit) - {DLQ} == {"facturas"}
     declare_as_a_student(kit, *NAMES)
     kit.publish_event()
     kit.wait_for_depth("facturas", 1)
+
+
+@pytest.mark.parametrize("queue_type", ["quorum", "classic"])
+def test_empty_classic_queues_are_named_and_stay_without_a_yes(kit, queue_type):
+    project = declare_a_project(kit)
+    refused = kit.using(queue_type=queue_type).call(*FREE, "--force", typed="\n")
+    assert refused.returncode == 1 and queues_of(kit) == project
+    named = refused.stdout.partition("son clásicas")[2]
+    assert all(name in named for name in project - {DLQ})
+    assert f"Colas: {len(project) - 1}," in refused.stdout + refused.stderr
 
 
 @pytest.mark.parametrize("queue_type", ["quorum", "classic"])
@@ -140,6 +151,26 @@ def test_a_script_that_meets_a_students_queue_says_all_that_differs_and_creates_
     differences = ("x-queue-type", "'dead_letters'", "x-dead-letter-routing-key", "'60000'")
     assert_refused(kit.call(*command), 78, "email_queue ya existe", *differences, "otro vhost")
     assert queues_of(kit) == {"email_queue"} and kit.depth("email_queue") == 1
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        (SETUP,),
+        (SETUP, "--check"),
+        (EMAIL, "--idle-timeout", "1"),
+        (DEAD, "--summary"),
+        pytest.param(("kit.py", "doctor"), marks=pytest.mark.heavy(reason="--check says the same")),
+        pytest.param(("kit.py", "smoke"), marks=pytest.mark.slow),
+    ],
+    ids=" ".join,
+)
+def test_beside_a_project_the_ways_to_keep_it_come_once_and_before_a_reset(kit, command):
+    project = declare_a_project(kit)
+    result = (kit.run if command[0] == "kit.py" else kit.call)(*command)
+    said, advice = result.stdout + result.stderr, ["otro QUEUE_TYPE", "otro vhost", "--reset"]
+    assert result.returncode and re.findall("|".join(advice), said) == advice, said
+    assert queues_of(kit) == project
 
 
 def test_each_of_the_students_queues_is_named_by_what_creates_shows_or_replaces_queues(kit):

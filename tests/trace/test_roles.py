@@ -50,7 +50,7 @@ def test_the_queues_of_the_kit_are_recognised_under_a_policy_and_with_any_delay(
     policy = {"pattern": ".*", "definition": {"max-length": 50, "message-ttl": 100}}
     kit.node.management.request("PUT", f"policies/{kit.vhost}/p", policy)
     kit.using(queue_type=queue_type, delays="0.3,7").declare()
-    model = listed(kit)
+    model = listed(kit.using(queue_type=queue_type))
     assert len(model.queues) == 10
     assert all(map(model.is_kit_queue, model.queues))
     assert list(filter(model.is_dead_letter_queue, model.queues)) == [DEAD_LETTER_QUEUE]
@@ -59,6 +59,14 @@ def test_the_queues_of_the_kit_are_recognised_under_a_policy_and_with_any_delay(
     }
     assert model.queues["email_queue"].arguments["x-max-length"] == 50
     assert "x-max-length" not in model.queues["email_queue"].declared_arguments
+
+
+@pytest.mark.parametrize("made, runs", [("classic", "quorum"), ("quorum", "classic")])
+def test_with_another_type_in_the_settings_only_quorum_queues_are_the_kits(kit, made, runs):
+    kit.using(queue_type=made).declare()
+    model = listed(kit.using(queue_type=runs))
+    assert set(map(model.is_kit_queue, model.queues)) == {made == "quorum"}
+    assert all(model.is_retry_queue(name) == (".retry." in name) for name in model.queues)
 
 
 @pytest.mark.also_on_rabbitmq("3.10", reason="versions list a queue's arguments differently")
@@ -101,7 +109,7 @@ def test_of_too_many_queues_those_of_the_kit_are_displayed(kit, monkeypatch):
         exchange.declare(channel, replace(kit.settings, queue_type="classic"), "loyalty_queue")
         for name in "a", "email_queue":
             channel.queue_declare(name, durable=True)
-    model = listed(kit)
+    model = listed(kit.using(queue_type="classic"))
     assert model.omitted == {"email_queue"}
     assert model.route("", "email_queue", {}) == ("email_queue",)
 

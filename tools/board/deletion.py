@@ -9,8 +9,10 @@ from collections.abc import Callable
 from admin.queues import freeing
 from admin.queues.agreement import delete_agreed_queues, why_kept
 from common.connection import connect
+from common.exchange import topology
 from terminal.broker.class_vhost import refuse_in_class
 from terminal.config import KitError, ScriptSettings
+from terminal.ownership import Probe
 from tools.board import queues
 from tools.board.consent import ConsentTracker
 from tools.board.losses import DeletionImpact, Finder, MessageInventory
@@ -72,11 +74,20 @@ class QueueDeleter:
             QUEUE_TYPE=relayed.queue_type,
         )
         queues.declare(relayed)
+        self._inventory.mark_queues_created(queue.name for queue in topology(relayed))
+
+    def has_own_queues(self, settings: ScriptSettings) -> bool:
+        """Return False if the names have been freed, even if another program has taken them."""
+        with connect(settings) as connection, Probe(connection) as probe:
+            return any(
+                self._inventory.is_own_queue(probe, settings, state.queue.name)
+                for state in freeing.kit_queues(connection, settings, surely=False)
+            )
 
     def free_queue_names(
         self, request: Request, direct: ScriptSettings, relayed: ScriptSettings
     ) -> bool:
-        """Delete the queues that are provably the kit's. Return whether there were any."""
+        """Delete the queues that have the kit's arguments. Return whether there were any."""
 
         def create_prompt(losses: DeletionImpact) -> ConfirmationRequired:
             if consumed := losses.affected_queue_names("consumer"):

@@ -157,7 +157,7 @@ class LessonController:
         settings = replace(self._settings, queue_type=self._configured_queue_type)
         with suppress(KitError):
             if self._latest_snapshot.broker == "up":
-                if freeing.has_kit_queues(settings):  # or else their names have been freed
+                if self._deletion.has_own_queues(settings):
                     self._deletion.recreate_queues({}, settings, settings)
                 return
         console.print_line(
@@ -263,7 +263,7 @@ class LessonController:
         with self._hold_setup_lock():
             if self._has_changed_queue_type:
                 settings = self._ensure_broker()
-                if freeing.has_kit_queues(settings):  # or else their names have been freed
+                if self._deletion.has_own_queues(settings):
                     self._reset_queues(settings, self._configured_queue_type, request)
                 self._scripts.environment["QUEUE_TYPE"] = self._configured_queue_type
             if self._player:
@@ -317,10 +317,14 @@ class LessonController:
         return self._has_lost_broker
 
     @property
+    def queue_type(self) -> str:
+        """The type of queue with which the board runs now."""
+        return self._scripts.environment.get("QUEUE_TYPE", self._configured_queue_type)
+
+    @property
     def _has_changed_queue_type(self) -> bool:
         """Whether a lesson has left queues of a type that consumers in a terminal cannot use."""
-        configured = self._configured_queue_type
-        return self._scripts.environment.get("QUEUE_TYPE", configured) != configured
+        return self.queue_type != self._configured_queue_type
 
     def _reset_page_counters(self) -> None:
         """Make the page count the consumers' work from this moment on."""

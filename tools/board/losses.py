@@ -7,10 +7,11 @@ from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator
 from contextlib import closing, contextmanager
 from dataclasses import dataclass, field, replace
+from functools import partial
 from typing import Any, NamedTuple
 
 from admin.dead_letters import safe_reading
-from admin.queues.agreement import Agreement, describe_dead_letters
+from admin.queues.agreement import Agreement, describe_classic_queues, describe_dead_letters
 from admin.queues.queue_statistics import Management
 from admin.queues.status import Found
 from common.connection import connect
@@ -23,6 +24,7 @@ from tools.board.queues import UNKNOWN_ID
 from tools.system.wait import wait_until
 from tools.trace.log.entries import HELD, LEAVING, ClientProgram, LogEntry, Snapshot, Step
 from tools.trace.state.copies import MAX_COPIES_PER_QUEUE
+from tools.trace.vhost.topology import Topology
 
 TRACE_CATCH_UP_S = 3  # for the trace to catch up with messages that are moving
 STATISTICS_LAG_S = 10  # the management API may go on counting an unacked message for this long
@@ -34,7 +36,7 @@ Finder = Callable[[Any, ScriptSettings], list[Found]]
 class AffectedItem(NamedTuple):
     """A message, a consumer or a queue that a deletion would affect."""
 
-    kind: str  # "message", "consumer" or "queue"
+    kind: str  # "message", "consumer", "queue", or "classic" for a queue that may be the kit's
     queue: str  # A message of a retry queue counts for its main queue, because it moves there.
     id: str = UNKNOWN_ID  # of a message
     # Of a message without an id: how often its queue had been seen empty. Whatever is counted
@@ -97,6 +99,8 @@ class DeletionImpact:
             text += f" {describe_dead_letters(self.counts[DEAD_LETTER_QUEUE])}"
         if foreign := self.affected_queue_names("queue"):
             text += f" Se borran también colas que el kit no creó: {', '.join(foreign)}."
+        if classic := self.affected_queue_names("classic"):
+            text += f" {describe_classic_queues(classic)}"
         if consumed := self.affected_queue_names("consumer"):
             text += f" Hay otros programas que leen de {', '.join(consumed)}."
         return text
@@ -124,6 +128,8 @@ class MessageInventory:
         self._filled = set[str]()  # the main queues that had messages in the last snapshot
         self._consumed_at: dict[str, float] = {}  # by queue: when it last had a known consumer
         self._read_until = 0.0  # the time.time() at which the board last gave messages back
+        self._own_queues = set[str]()  # those that the board has created
+        self._own_queues_since = 0.0  # the time.time() at which it had created them
 
     def was_reading_since(self, at: float) -> bool:
         """Return whether a count from that time may lack messages that the board itself held."""
@@ -164,6 +170,12 @@ class MessageInventory:
         self._generations.update(self._filled - filled)
         self._filled = filled
 
+    def handle_topology(self, topology: Topology) -> None:
+        """Forget the board's queues that are gone, because anybody may take their names now."""
+        with self._lock:
+            if topology.asked_at > self._own_queues_since and not topology.problem:
+                self._own_queues &= topology.queues.keys() | topology.omitted
+
     def forget_message_locations(self) -> None:
         """Forget where the messages were, because a new tracker starts."""
         with self._lock:
@@ -177,6 +189,15 @@ class MessageInventory:
             self._has_gaps = False
             self._generations.update(names)
             self._filled.clear()
+            self._own_queues = set()
+
+    def mark_queues_created(self, names: Iterable[str]) -> None:
+        with self._lock:
+            self._own_queues, self._own_queues_since = set(names), time.time()
+
+    def is_own_queue(self, probe: Probe, settings: ScriptSettings, queue: str) -> bool:
+        """Return whether the board has created the queue, or its arguments prove it the kit's."""
+        return queue in self._own_queues or probe.is_kits(settings, queue)
 
     def has_tracked_messages(self, main_queues: Collection[str]) -> bool:
         """Return whether the trace shows any message in these queues or their retry queues."""
@@ -253,8 +274,13 @@ class MessageInventory:
             if is_shared:
                 losses.of_others[AffectedItem("consumer", name)] = 1
         with Probe(connection) as probe:
-            for name in probe.of_others(settings, losses.counts):
-                losses.of_others[AffectedItem("queue", name)] = 1
+            foreign = probe.of_others(settings, losses.counts)
+            losses.of_others.update(AffectedItem("queue", name) for name in foreign)
+            # Whoever frees the names has a program that may be using the board's classic queues.
+            is_own = partial(self.is_own_queue, probe) if new_type else probe.is_kits
+            for name in losses.counts:
+                if name not in foreign and not is_own(settings, name):
+                    losses.of_others[AffectedItem("classic", name)] = 1
         untracked = totals.copy()
         for queue, step in (before | after).values():
             if totals[main_queue(queue)]:

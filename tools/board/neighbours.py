@@ -132,7 +132,7 @@ def _find_kit_queues(snapshot: Snapshot, settings: ScriptSettings) -> set[str]:
     """Return the consumers' queues that have the kit's arguments, and not just its names."""
     if snapshot.broker == "up":  # the snapshot lags, so the broker is asked
         with suppress(KitError), connect(settings) as connection, Probe(connection) as probe:
-            return {name for name in CONSUMERS.values() if probe.fits_kit(settings, name)}
+            return {name for name in CONSUMERS.values() if probe.passes_for_kits(settings, name)}
     return {queue.name for queue in snapshot.queues if queue.kit}
 
 

@@ -32,7 +32,8 @@ class LiveTracker:
     advances the time. A lock ensures that only one thread uses the tracker at a time.
 
     A count is left out if `is_misleading` says so of the time at which it was asked for. The
-    others also go to `on_counts`, and follow each other closely while `awaits_counts` says so."""
+    others also go to `on_counts`, and follow each other closely while `awaits_counts` says so.
+    Each listing goes to `on_topology`. For `queue_type`, see BrokerPoller."""
 
     def __init__(
         self,
@@ -41,7 +42,10 @@ class LiveTracker:
         is_misleading: Callable[[float], bool] = lambda _: False,
         on_counts: Callable[[dict[str, int]], None] = lambda _: None,
         awaits_counts: Callable[[], bool] = lambda: False,
+        on_topology: Callable[[Topology], None] = lambda _: None,
+        queue_type: Callable[[], str] | None = None,
     ) -> None:
+        self._on_topology = on_topology
         self._on_counts = on_counts
         self._awaits_counts = awaits_counts
         self._is_misleading = is_misleading
@@ -53,7 +57,7 @@ class LiveTracker:
         # Assume that the retry queues of the settings are in use until a client declares others.
         self.state.rows.declared_at = {queue.name: 0.0 for queue in topology(settings)}
         self.state.emit_snapshot(time.time())
-        self._poller = BrokerPoller(settings, self._handle_poll_result)
+        self._poller = BrokerPoller(settings, self._handle_poll_result, queue_type)
         self._poller.start()
         threading.Thread(target=self._tick_until_closed, name="tracker", daemon=True).start()
 
@@ -92,6 +96,7 @@ class LiveTracker:
         with self._lock_and_print_errors() as at:
             if isinstance(result, Topology):
                 self.tracker.handle_topology(result, at)
+                self._on_topology(result)
                 if not self.state.is_topology_current_at(at):  # It changed while it was read.
                     self._poller.refresh_topology()
             elif not self._is_misleading(result.asked_at):

@@ -58,7 +58,7 @@ def fetch_topology(
     for name in _find_lock_queues(queues, bindings):
         del queues[name]
     topology = Topology(
-        queues=_displayed_queues(queues),
+        queues=_displayed_queues(queues, settings.queue_type),
         exchanges={exchange["name"]: exchange["type"] for exchange in exchanges},
         bindings=bindings,
         alternates={
@@ -67,6 +67,7 @@ def fetch_topology(
             if (alternate := _alternate_exchange(exchange, policies))
         },
         asked_at=asked_at,
+        queue_type=settings.queue_type,
     )
     topology.omitted = queues.keys() - topology.queues.keys()
     topology.alarm = _has_alarm(client)
@@ -98,7 +99,12 @@ def probe_topology(
     if DEAD_LETTER_QUEUE not in existing:
         queues.pop(DEAD_LETTER_QUEUE, None)
     return Topology(
-        queues.values(), kit.exchanges, kit.bindings, asked_at=asked_at, problem=problem
+        queues.values(),
+        kit.exchanges,
+        kit.bindings,
+        asked_at=asked_at,
+        problem=problem,
+        queue_type=settings.queue_type,
     )
 
 
@@ -113,9 +119,9 @@ def _find_lock_queues(queues: dict[str, BrokerQueue], bindings: list[Binding]) -
     }
 
 
-def _displayed_queues(queues: dict[str, BrokerQueue]) -> list[BrokerQueue]:
+def _displayed_queues(queues: dict[str, BrokerQueue], queue_type: str) -> list[BrokerQueue]:
     """Return the queues that fit on the page: first the kit's and those for dead letters."""
-    preferred = roles.find_kit_queues(queues) | roles.find_dead_letter_queues(queues)
+    preferred = roles.find_kit_queues(queues, queue_type) | roles.find_dead_letter_queues(queues)
     names = sorted(queues, key=lambda name: (name not in preferred, name))
     return [queues[name] for name in names[:MAX_QUEUES]]
 

@@ -9,7 +9,7 @@ import threading
 import time
 from collections.abc import Callable
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from urllib.error import HTTPError
 
 import pika
@@ -49,14 +49,20 @@ class QueueCounts:
 
 
 class BrokerPoller(threading.Thread):
-    """A thread that polls the broker, and calls `on_result` with each Topology and QueueCounts."""
+    """A thread that polls the broker, and calls `on_result` with each Topology and QueueCounts.
+
+    queue_type() takes precedence over the type in `settings`, because a lesson may change it."""
 
     def __init__(
-        self, settings: ScriptSettings, on_result: Callable[[Topology | QueueCounts], None]
+        self,
+        settings: ScriptSettings,
+        on_result: Callable[[Topology | QueueCounts], None],
+        queue_type: Callable[[], str] | None = None,
     ) -> None:
         super().__init__(name="poller", daemon=True)
         self._settings = settings
         self._on_result = on_result
+        self._queue_type = queue_type or (lambda: settings.queue_type)
         self._wake_up = threading.Event()  # Ends the wait for the next poll.
         self._is_topology_stale = True
         self._is_fast = False
@@ -151,8 +157,9 @@ class BrokerPoller(threading.Thread):
             time.sleep(LISTING_DELAY_S)  # More declarations are likely to follow.
         self._is_topology_stale = False
         asked_at = time.time()
+        settings = replace(self._settings, queue_type=self._queue_type())
         try:
-            topology = fetch_topology(self._settings, asked_at)
+            topology = fetch_topology(settings, asked_at)
             self._last_listed_at = asked_at
         except Exception as error:  # Any kind of server may be listening on that port.
             # This raises one of LOST if the whole broker is down, and not only its management API.
@@ -164,7 +171,7 @@ class BrokerPoller(threading.Thread):
                 return
             status = error.code if isinstance(error, HTTPError) else None
             problem = sentences.describe_management_api_error(status)
-            topology = probe_topology(self._settings, asked_at, problem, self._queue_exists)
+            topology = probe_topology(settings, asked_at, problem, self._queue_exists)
         has_all_known_queues = self._topology.queues.keys() <= topology.queues.keys()
         if has_all_known_queues or asked_at > self._broker_up_since + RECOVERY_S:
             self._topology = topology

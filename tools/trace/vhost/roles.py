@@ -1,6 +1,7 @@
 """Tell what each queue is for: whether it is the kit's, a retry queue or a dead letter queue.
 
 Anybody may use any name, so a queue is the kit's only if its arguments are the kit's too.
+A student's classic queue may have the same ones, so it counts only if the kit runs with that type.
 """
 
 import re
@@ -31,12 +32,13 @@ class QueueRoles:
         queues: Mapping[str, BrokerQueue],
         targets: Mapping[str, Collection[str]],
         subscribed: Collection[str],
+        queue_type: str,
     ) -> None:
         self._queues = queues
         self._targets = targets
         self._subscribed = {name for name in subscribed if not DEAD_LETTER_NAME.search(name)}
         self.dead_letter_queues = find_dead_letter_queues(queues)
-        self.kit_queues = find_kit_queues(queues)
+        self.kit_queues = find_kit_queues(queues, queue_type)
         # By retry queue, the queue to which its messages return.
         self.work_queues = {
             name: work_queue for name in queues if (work_queue := self._find_work_queue(name))
@@ -92,8 +94,13 @@ def _has_retry_queue_name(name: str, work_queue: str) -> bool:
     return any(name.startswith(work_queue + suffix) for suffix in RETRY_SUFFIXES)
 
 
-def find_kit_queues(queues: Mapping[str, BrokerQueue]) -> set[str]:
+def find_kit_queues(queues: Mapping[str, BrokerQueue], queue_type: str) -> set[str]:
     """Return the queues that have one of the kit's names, and the kit's arguments for that name."""
+    queues = {
+        name: queue
+        for name, queue in queues.items()
+        if queue.declared_arguments.get("x-queue-type") in ("quorum", queue_type)
+    }
     names = {
         name
         for name, queue in queues.items()

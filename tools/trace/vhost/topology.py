@@ -24,6 +24,7 @@ class Topology:
     `exchanges` maps each exchange to its type, and `alternates` to its alternate exchange.
     `asked_at` is the time.time() just before the broker was asked, so later declarations may be
     missing. `problem` says why the topology had to be assumed, and is "" if the broker listed it.
+    `queue_type` is that with which the kit runs.
     """
 
     def __init__(
@@ -34,7 +35,9 @@ class Topology:
         alternates: Mapping[str, str] | None = None,
         asked_at: float = 0.0,
         problem: str = "",
+        queue_type: str = "quorum",
     ) -> None:
+        self._queue_type = queue_type
         self.queues = {queue.name: queue for queue in queues}
         self.asked_at = asked_at
         self.problem = problem
@@ -199,7 +202,7 @@ class Topology:
             for queue, bindings in self._bindings_to.items()
             if any(binding.source not in for_dead_letters for binding in bindings)
         }
-        return roles.QueueRoles(self.queues, targets, subscribed)
+        return roles.QueueRoles(self.queues, targets, subscribed, self._queue_type)
 
     def queue_sort_key(self, queue: str) -> tuple[bool, int, str]:
         """Sort the kit's consumer queues first, then others by name, and dead letters last."""
@@ -266,4 +269,5 @@ def build_assumed_topology(
         ],
         asked_at=asked_at,
         problem=problem,
+        queue_type=settings.queue_type,
     )
