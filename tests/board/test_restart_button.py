@@ -115,7 +115,7 @@ def test_a_board_with_quorum_settings_shows_the_losses_of_experiment_3(teacher: 
     teacher.wait_for_a_count()
     for queue in CONSUMERS.values():
         teacher.sees_notes(queue, "10 antes del reinicio, 5 después", "5 perdidos")
-    expect(teacher.page.locator("#line")).to_contain_text("es una cola clásica")
+    expect(teacher.page.get_by_text("es una cola clásica").first).to_be_visible()
     expect(dot(teacher.page, "Ana").first).to_be_visible()
 
 
