@@ -66,11 +66,10 @@ def test_the_tested_versions_are_those_of_the_testing_page(readme):
     assert unofficial in VERSION.findall(others)
 
 
-@both
-def test_the_project_in_plain_pika_has_about_as_many_lines_as_stated(readme):
+def test_the_project_in_plain_pika_has_about_as_many_lines_as_stated():
     project = ROOT / "soluciones" / "proyecto"
     if is_withheld(project):
         pytest.skip("this kit has no solutions")
     lines = sum(len(read(script).splitlines()) for script in project.glob("*.py"))
-    stated = number_before("líneas|lines", read(ROOT / readme))
+    stated = number_before("líneas", read(project.parent / "README.md"))
     assert stated == pytest.approx(lines, rel=LINES_TOLERANCE)

@@ -51,7 +51,7 @@ def test_neither_the_judges_users_nor_pikas_progress_push_an_error_out():
 
 
 def test_a_url_with_a_port_stays_whole_and_a_missing_module_gets_no_guess():
-    lines = "http://api:8000/users?email=juan@eco.com", '{"u":"http://api:8000","e":"a@eco.com"}'
+    lines = "http://api:8000?email=juan@eco.com", '{"u":"http://api:8000","e":"a@eco.com"}'
     transcript = printed(*lines, "No module named 'config'. Did you mean: 'iniconfig'?")
     assert transcript.list_lines() == [*lines, "No module named 'config'"]
 
@@ -59,14 +59,14 @@ def test_a_url_with_a_port_stays_whole_and_a_missing_module_gets_no_guess():
 def test_a_line_has_no_password_escape_or_path_of_the_judge():
     transcript = printed(
         "\x1b[31mrojo\x1b[0m \x1b]0;título\a\x1b(Bfin\x08",
-        "amqp://ana:luna-7@equipo smtp://ana:luna-7@equipo",
+        "amqp://ana:luna-7@equipo smtp://ana@eco.com:luna/7@equipo",
         "x" * (MAX_LINE - 15) + " amqp://a:luna-7@equipo",
         '{"email":"ana@eco.com"}',
         "/tmp/juez/ana/a.py /tmp/juez/kit\rotra",
         short_names={"/tmp/juez": "<juez>", "/tmp/juez/ana": "."},
     )
     colours, urls, cut, *others = transcript.list_lines()
-    assert (colours, urls) == ("rojo fin\ufffd", "amqp://ana@equipo smtp://ana@equipo")
+    assert (colours, urls) == ("rojo fin\ufffd", "amqp://ana@equipo smtp://ana@eco.com@equipo")
     assert cut.endswith(" amqp://a@equip…")
     assert others == ['{"email":"ana@eco.com"}', "./a.py <juez>/kit", "otra"]
 

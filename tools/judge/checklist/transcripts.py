@@ -13,7 +13,9 @@ MAX_LINE = 300  # characters
 NEW_LINES = 5
 MAX_SHAPES = 2000  # A line of any later shape counts as new each time.
 ESCAPE = re.compile(r"\x1b(\[[0-?]*[ -/]*[@-~]|\][^\a\x1b]*(\a|\x1b\\)|[ -/]*[0-~])")
-OTHER_PASSWORD = re.compile(r"""(://[^\s:/@]*):[^\s/"']*(?=@)""")  # in any other URL
+OTHER_PASSWORD = re.compile(
+    r"""(://[^\s:/]*):(?!\d{1,5}[/?#,"'])\S*(?=@)"""
+)  # of any URL; not a port
 # Python's guess is among the teacher's packages, and differs from run to run.
 GUESSED_MODULE = re.compile(r"(No module named '[^']*')\. Did you mean.*")
 # A number, an id, or one of the judge's users
