@@ -320,9 +320,10 @@ def problem(path: Path, error: BaseException) -> BaseException:
 
 
 def _explain_foreign_wal(path: Path) -> str:
+    wal = commit_marks.name_wal(path)
     return (
-        f"El archivo {path} se ha sustituido, y {path.name}-wal guarda cambios del anterior. Si"
-        f" restauraste una copia, aparta {path.name}-wal, sin borrarlo, y arranca de nuevo"
+        f"El archivo {path} se ha sustituido, y {wal} guarda cambios del anterior. Si"
+        f" restauraste una copia, aparta {wal}, sin borrarlo, y arranca de nuevo"
     )
 
 

@@ -30,12 +30,17 @@ NEW_MARK = f"UPDATE kit_commit SET previous = mark, mark = '{_PREFIX}' || hex(ra
 
 # The format is in https://www.sqlite.org/fileformat.html#the_write_ahead_log
 _WAL_HEADER = struct.Struct(">I4xI4x8s8s")  # magic, page size, salts, checksum
-_FRAME_HEADER = struct.Struct(">8s8s8s")  # page number and size of the file, salts, checksum
+_FRAME_HEADER = struct.Struct(">II8s8s")  # page, the file's pages at a commit, salts, checksum
 _MAX_PAGE_BYTES = 65_536
 
 
 class ForeignWal(sqlite3.DatabaseError):
     """The file must not be opened: even after a query, closing it would write the -wal into it."""
+
+
+def name_wal(path: Path) -> str:
+    """Return what a sentence calls the -wal. SQLite puts it beside the target of a link."""
+    return f"{os.path.realpath(path) if os.path.islink(path) else path.name}-wal"
 
 
 def open_existing(path: Path) -> sqlite3.Connection:
@@ -46,7 +51,7 @@ def open_existing(path: Path) -> sqlite3.Connection:
 
 def require_own_wal(path: Path) -> None:
     """Raise ForeignWal if the -wal has marks, and none is that of the main file."""
-    wal_path = f"{os.path.realpath(path)}-wal"  # SQLite puts it beside a link's target.
+    wal_path = f"{os.path.realpath(path)}-wal"
     is_foreign = False
     with suppress(OSError, struct.error):  # The -wal may be missing, or shorter than its header.
         if os.path.getsize(wal_path) and os.path.getsize(path) and (mark := _read_mark(path)):
@@ -74,17 +79,22 @@ def _has_only_other_marks(wal: BinaryIO, mark: bytes) -> bool:
     magic, page_bytes, salts, checksum = _WAL_HEADER.unpack(header)
     frame_bytes = _FRAME_HEADER.size + min(page_bytes, _MAX_PAGE_BYTES)
     has_marks = False
+    written = set()  # the pages of the current transaction
     while len(frame := wal.read(frame_bytes)) == frame_bytes:
         seed = checksum
-        start, its_salts, checksum = _FRAME_HEADER.unpack_from(frame)
+        number, pages, its_salts, checksum = _FRAME_HEADER.unpack_from(frame)
         page = frame[_FRAME_HEADER.size :]
         if its_salts != salts:  # The rest is left from before the last checkpoint.
             break
-        if mark in page:
+        written.add(number)
+        # A commit of all pages fits any file. A restore by SQLite's own backup writes one.
+        if mark in page or 0 < pages <= len(written):
             return False
+        if pages:
+            written.clear()
         if not has_marks and _MARK.search(page):
-            # A kill can leave a new frame's header before a page of that rest.
-            has_marks = _compute_checksum(start + page, seed, magic) == checksum
+            # After a kill, a new frame's header may stand before an old page with an old mark.
+            has_marks = _compute_checksum(frame[:8] + page, seed, magic) == checksum
     wal.seek(0)  # Another process may have begun the -wal anew meanwhile.
     return has_marks and wal.read(_WAL_HEADER.size) == header
 

@@ -66,8 +66,8 @@ class Ledger(StateFile, SQLiteLedger):
     def mark_start(self) -> None:
         """Give the -wal a mark that fits no earlier copy of the file, even if no event comes."""
         self.write_mark()
-        self.outdate_backups()  # This empties the -wal.
-        self.write_mark()
+        self.outdate_backups()
+        self.write_mark()  # That has emptied the -wal, and one without marks is never refused.
 
     def commit(self) -> None:
         if self._writes_marks and self.db.in_transaction:

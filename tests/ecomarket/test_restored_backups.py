@@ -1,11 +1,13 @@
 """A backup is never mixed with the -wal of the file that it replaces, and no other is refused."""
 
 import random
+import re
 import shutil
 import sqlite3
 import subprocess
 import sys
 from contextlib import closing
+from dataclasses import replace
 
 import pytest
 
@@ -18,7 +20,7 @@ from ecomarket.state.ledger import Ledger
 from tests.support.paths import ROOT
 from tests.support.refusals import PUBLISHER, assert_refused
 from tools.board.work import ScriptActivityTracker
-from tools.commands.doctor import ledger_problem
+from tools.commands import doctor
 
 LOYALTY = "loyalty_consumer_simple.py"
 TABLES = "CREATE TABLE IF NOT EXISTS points (event_id TEXT);"
@@ -86,6 +88,16 @@ def test_a_backup_beside_a_later_wal_is_refused_and_is_whole_without_it(
     assert points_in(tmp_path) == 5
 
 
+@pytest.mark.not_on_windows("a link needs a permission there")
+def test_the_refusal_of_a_linked_ledger_names_the_wal_beside_its_target(tmp_path):
+    backup = backup_of(worked(tmp_path / "live", 1))
+    target = as_after_a_kill(worked(tmp_path / "live", 1), tmp_path / "real")
+    target.write_bytes(backup)
+    (tmp_path / "loyalty.db").symlink_to(target)
+    with pytest.raises(StateError, match=re.escape(f"aparta {target.resolve()}-wal")):
+        points_in(tmp_path)
+
+
 def test_a_backup_from_before_the_marks_is_refused_too(tmp_path):
     ledger = worked(tmp_path / "live", 5)
     ledger.db.execute("DROP TABLE kit_commit")
@@ -134,7 +146,9 @@ def test_no_program_of_the_kit_changes_a_restored_file_or_its_wal(kit, tmp_path)
     assert_refused(kit.call(LOYALTY), 78, f"aparta loyalty.db{MOVE_IT}")
     assert_refused(kit.call(LOYALTY, "--report"), 78, f"aparta loyalty.db{MOVE_IT}")
     assert_refused(kit.call(PUBLISHER, "--resume"), 78, f"aparta publisher.db{MOVE_IT}")
-    assert MOVE_IT in ledger_problem(files[0])
+    assert [
+        MOVE_IT in said for _, said in doctor.ledgers(replace(kit.settings, state_dir=kit.state))
+    ] == [True, True]
     kit.call_ok("setup_queues.py")
     assert not [*copied_scripts._claimants_in(kit.state)]  # as a new consumer asks
     board = ScriptActivityTracker(kit.state)
@@ -170,6 +184,16 @@ def test_whatever_another_program_does_between_the_commits_a_killed_ledger_opens
         [count] = other.execute("SELECT count(*) FROM points").fetchone()
         as_after_a_kill(ledger, tmp_path)
     assert points_in(tmp_path) == count
+
+
+def test_a_backup_that_sqlite_itself_has_restored_opens_before_its_checkpoint(tmp_path):
+    (tmp_path / "copia.db").write_bytes(backup_of(worked(tmp_path / "live", 3)))
+    ledger = worked(tmp_path / "live", 3)
+    ledger.outdate_backups()
+    with closing(sqlite3.connect(tmp_path / "copia.db")) as backup:
+        backup.backup(ledger.db)
+    as_after_a_kill(ledger, tmp_path)
+    assert points_in(tmp_path) == 3
 
 
 def test_a_kill_between_a_frames_header_and_its_page_is_no_restore(tmp_path):

@@ -197,17 +197,18 @@ def path_exists(path: Path) -> bool:
 
 
 def ledgers(loaded: config.ScriptSettings) -> Iterator[Finding]:
-    for consumer in CONSUMERS:
-        file = loaded.state_dir / f"{consumer}.db"
+    owners = {name: f"el consumidor {name}" for name in CONSUMERS} | {"publisher": "el nivel 3"}
+    for name, owner in owners.items():
+        file = loaded.state_dir / f"{name}.db"
         if os.path.lexists(file) and (problem := ledger_problem(file)):
-            yield FAILED, f"el consumidor {consumer} no puede usar {file}, porque {problem}"
+            yield FAILED, f"{owner} no puede usar {file}, porque {problem}"
 
 
 def ledger_problem(file: Path) -> str:
     try:
         import sqlite3
 
-        from ecomarket.state.commit_marks import ForeignWal, open_existing
+        from ecomarket.state.commit_marks import ForeignWal, name_wal, open_existing
         from ecomarket.state.damage import READ_ERRORS, has_damaged_header_or_schema
     except ImportError:
         return ""  # sqlite() reports it
@@ -220,8 +221,8 @@ def ledger_problem(file: Path) -> str:
             [verdict] = db.execute("PRAGMA quick_check(1)").fetchone()
     except ForeignWal:
         return (
-            f"se ha sustituido, y {file.name}-wal guarda cambios del anterior: si restauraste una"
-            f" copia, aparta {file.name}-wal, sin borrarlo"
+            f"se ha sustituido, y su -wal guarda cambios del anterior: si restauraste una"
+            f" copia, aparta {name_wal(file)}, sin borrarlo"
         )
     except READ_ERRORS as error:
         if isinstance(error, sqlite3.OperationalError) and not has_damaged_header_or_schema(file):
