@@ -52,6 +52,7 @@ def test_an_ambiguous_header_completes_the_given_names(tmp_path, header):
         "Ap. Mat.;Ap. Pat.;Nombre",
         "Materno;Paterno;Nombres",
         "Segon cognom;Cognom;Nom",
+        "2. Apellido materno;3. Apellido paterno;Nombre",
     ],
 )
 def test_the_labels_give_the_order_of_the_surnames(tmp_path, header):
@@ -59,7 +60,12 @@ def test_the_labels_give_the_order_of_the_surnames(tmp_path, header):
 
 
 @pytest.mark.parametrize(
-    "header", ["Nombre;Apellido;Apellido", "Nome;Sobrenome materno;Sobrenome paterno"]
+    "header",
+    [
+        "Nombre;Apellido;Apellido",
+        "Nome;Sobrenome materno;Sobrenome paterno",
+        "Nome;Materno;Paterno",
+    ],
 )
 def test_surnames_whose_labels_give_no_order_keep_that_of_their_columns(tmp_path, header):
     assert names_in(tmp_path, header, "Ana María;López;García", "Íñigo;López;García") == SIBLINGS

@@ -164,15 +164,16 @@ def is_meeting(header: CsvRow) -> bool:
 def columns_in_name_order(header: CsvRow) -> list[int]:
     """Return the positions of the columns, with the surnames in the order that their labels give.
 
-    A Brazilian name usually has the mother's surname first, so those columns keep their order."""
+    A Portuguese name usually has the mother's surname first, so those columns keep their order."""
+    labels = [*map(_label, header.cells)]
+    second = "seg" if any(re.search(r"nome\b", label) for label in labels) else "seg|mat"
 
     def place_in_name(column: int) -> int:
         if column_kinds(header)[column] != SURNAMES:
             return 0
-        label = _label(header.cells[column])
-        if number := re.search(r"\d", label):
-            return int(number[0])
-        return 2 if re.search("seg|(?<!sobrenome )mat", label) else 1
+        label = labels[column]
+        number = None if "terno" in label else re.search(r"\d", label)  # A form numbers questions.
+        return int(number[0]) if number else 1 + bool(re.search(second, label))
 
     return sorted(range(len(header.cells)), key=place_in_name)
 
