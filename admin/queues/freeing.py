@@ -133,7 +133,7 @@ def outcome(settings: ScriptSettings, has_deleted: bool) -> str:
         )
     sentences = ["No hay nada que liberar: este vhost no tiene colas del kit."]
     if has_deleted:
-        sentences = ["Las colas del kit están borradas: tu programa ya puede usar sus nombres."]
+        sentences = ["Las colas están borradas: tu programa ya puede usar sus nombres."]
     if names:
         sentences.append(f"Se conserva lo que no consta como del kit: {', '.join(names)}.")
     if has_deleted and _declaring_programs(settings) is None:

@@ -156,6 +156,16 @@ def test_a_lessons_classic_queues_are_the_kits_and_are_replaced_unasked(kit):
 
 
 @pytest.mark.heavy(reason="CI has quicker tests of the board")
+def test_leaving_a_lesson_says_that_classic_queues_from_a_terminal_stay(kit):
+    board = board_of(kit)
+    board.page.reply(**CLASSIC_LESSON)
+    kit = kit.using(queue_type="classic", delays="5,30,120")
+    kit.with_api().call_ok("setup_queues.py", "--reset", "--yes", "--force")
+    assert "Quedan colas clásicas" in board.page.reply(do="leave")["line"]
+    kit.with_api().call_ok("setup_queues.py", "--check")
+
+
+@pytest.mark.heavy(reason="CI has quicker tests of the board")
 def test_a_project_that_takes_the_freed_names_of_a_lesson_outlasts_the_board(kit):
     board = board_of(kit)
     board.page.reply(**CLASSIC_LESSON)

@@ -77,10 +77,10 @@ class QueueDeleter:
         self._inventory.mark_queues_created(queue.name for queue in topology(relayed))
 
     def has_own_queues(self, settings: ScriptSettings) -> bool:
-        """Return False if the names have been freed, even if another program has taken them."""
+        """Return whether the board's own queues are there, or any that is surely the kit's."""
         with connect(settings) as connection, Probe(connection) as probe:
-            return any(
-                self._inventory.is_own_queue(probe, settings, state.queue.name)
+            return bool(self._inventory.list_own_queues(probe)) or any(
+                probe.is_kits(settings, state.queue.name)
                 for state in freeing.kit_queues(connection, settings, surely=False)
             )
 
@@ -92,7 +92,7 @@ class QueueDeleter:
         def create_prompt(losses: DeletionImpact) -> ConfirmationRequired:
             if consumed := losses.affected_queue_names("consumer"):
                 freeing.refuse_if_in_use(direct, consumed)  # no yes can cover that
-            text = _format_confirmation_prompt(request, "las colas del kit se borran", losses)
+            text = _format_confirmation_prompt(request, "las colas se borran", losses)
             return self._consent.create_confirmation_prompt(
                 request, losses.of_others, text, title="¿Liberar los nombres?", yes="Sí, borrarlas"
             )

@@ -36,6 +36,7 @@ from tools.system.wait import wait_until
 from tools.trace.log.entries import LogEntry, Snapshot, Step
 
 SETUP_TIMEOUT_S = 30
+OTHERS_QUEUES_STAY = "Quedan colas clásicas con los nombres del kit, porque el tablero no las creó."
 EMPTY_TIMEOUT_S = 5  # for the tracker to notice that the deleted messages are gone
 # A lesson has the user run this program, which publishes an invented event to a queue of its own.
 EXAMPLE_PROGRAM = "docs/broker_retries.py"
@@ -159,6 +160,8 @@ class LessonController:
             if self._latest_snapshot.broker == "up":
                 if self._deletion.has_own_queues(settings):
                     self._deletion.recreate_queues({}, settings, settings)
+                elif freeing.has_kit_queues(settings):
+                    console.print_line(OTHERS_QUEUES_STAY)
                 return
         console.print_line(
             f"La lección deja colas que no son {self._configured_queue_type}. Para borrarlas,"
@@ -260,16 +263,19 @@ class LessonController:
         return ""
 
     def _leave_lesson_mode(self, request: Request) -> str:
+        line = "Tablero libre: «Lecciones» las abre cuando quieras."
         with self._hold_setup_lock():
             if self._has_changed_queue_type:
                 settings = self._ensure_broker()
                 if self._deletion.has_own_queues(settings):
                     self._reset_queues(settings, self._configured_queue_type, request)
+                elif freeing.has_kit_queues(settings):
+                    line += f" {OTHERS_QUEUES_STAY}"
                 self._scripts.environment["QUEUE_TYPE"] = self._configured_queue_type
             if self._player:
                 self._scripts.stop_all()
                 self._end_lesson()
-        return "Tablero libre: «Lecciones» las abre cuando quieras."
+        return line
 
     def _reset_for_teaching(self, request: Request) -> str:
         with self._hold_setup_lock():

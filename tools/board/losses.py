@@ -7,7 +7,6 @@ from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator
 from contextlib import closing, contextmanager
 from dataclasses import dataclass, field, replace
-from functools import partial
 from typing import Any, NamedTuple
 
 from admin.dead_letters import safe_reading
@@ -171,10 +170,11 @@ class MessageInventory:
         self._filled = filled
 
     def handle_topology(self, topology: Topology) -> None:
-        """Forget the board's queues that are gone, because anybody may take their names now."""
+        """Forget the board's queues if one is gone, because anybody may take their names now."""
         with self._lock:
-            if topology.asked_at > self._own_queues_since and not topology.problem:
-                self._own_queues &= topology.queues.keys() | topology.omitted
+            is_current = topology.asked_at > self._own_queues_since and not topology.problem
+            if is_current and self._own_queues - topology.queues.keys() - {*topology.omitted}:
+                self._own_queues = set()
 
     def forget_message_locations(self) -> None:
         """Forget where the messages were, because a new tracker starts."""
@@ -195,9 +195,13 @@ class MessageInventory:
         with self._lock:
             self._own_queues, self._own_queues_since = set(names), time.time()
 
-    def is_own_queue(self, probe: Probe, settings: ScriptSettings, queue: str) -> bool:
-        """Return whether the board has created the queue, or its arguments prove it the kit's."""
-        return queue in self._own_queues or probe.is_kits(settings, queue)
+    def list_own_queues(self, probe: Probe) -> set[str]:
+        """Return the queues that the board has created, or none if one of them is gone.
+
+        Their names have then been freed, which no listing shows without the management API."""
+        with self._lock:
+            own = self._own_queues.copy()
+        return own if all(map(probe.exists, own)) else set()
 
     def has_tracked_messages(self, main_queues: Collection[str]) -> bool:
         """Return whether the trace shows any message in these queues or their retry queues."""
@@ -276,10 +280,10 @@ class MessageInventory:
         with Probe(connection) as probe:
             foreign = probe.of_others(settings, losses.counts)
             losses.of_others.update(AffectedItem("queue", name) for name in foreign)
-            # Whoever frees the names has a program that may be using the board's classic queues.
-            is_own = partial(self.is_own_queue, probe) if new_type else probe.is_kits
+            # «Liberar los nombres» asks even about the board's own classic queues.
+            own = self.list_own_queues(probe) if new_type else set()
             for name in losses.counts:
-                if name not in foreign and not is_own(settings, name):
+                if not (name in foreign or name in own or probe.is_kits(settings, name)):
                     losses.of_others[AffectedItem("classic", name)] = 1
         untracked = totals.copy()
         for queue, step in (before | after).values():
