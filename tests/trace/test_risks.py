@@ -13,6 +13,7 @@ from common.exchange import EXCHANGE, work_arguments
 from tests.support.running import Running
 from tests.support.waiting import wait_until
 from tests.support.watched_broker import watched
+from tests.support.written_restarts import count_until_certain, fates, wire_with
 from tests.support.written_wire import WrittenWire
 from tools.judge.stages import catalog
 from tools.judge.stages.skeleton import SKELETONS
@@ -344,6 +345,45 @@ def test_a_program_that_has_lost_nothing_is_not_named_in_the_loss_of_another():
     for _ in range(2):
         wire.count(after_s=1.1, a=0, b=1)
     assert entries_of(wire, risks.TRANSIENT) == [(True, ("p1",)), (False, ("p2",))]
+
+
+@pytest.mark.parametrize(
+    "older, batches, kept, blamed",
+    [
+        (0, [(2, 21)], 1, ["p1"]),
+        (0, [(2, 21)], 20, ["p1"]),
+        (0, [(2, 21)], 21, []),
+        (5, [(2, 21)], 21, []),  # All that is missing may be older than the board.
+        (5, [(2, 21)], 20, ["p1"]),
+        (0, [(2, 10), (2, 3)], 10, []),
+        (0, [(2, 10), (2, 3)], 3, ["p1"]),
+        (0, [(2, 10), (2, 3)], 2, ["p1", "p2"]),
+        (0, [(3, 10), (2, 3)], 12, ["p2"]),
+    ],
+)
+def test_a_loss_of_unknown_messages_names_who_published_more_than_can_be_left(
+    older, batches, kept, blamed
+):
+    wire = wire_with()
+    wire.count(q=older)
+    for index, (level, size) in enumerate(batches):
+        publisher = wire.connect(f"{index}.py")
+        for number in range(size):
+            if tag := wire.publish(publisher, Message(f"{index}-{number}", "", "q"), level=level):
+                wire.confirm(publisher, tag)
+    restart(wire)
+    count_until_certain(wire, kept)
+    assert LOST not in fates(wire).values()
+    losses = [programs for is_loss, programs in entries_of(wire, risks.UNCONFIRMED) if is_loss]
+    assert losses == ([tuple(blamed)] if blamed else [])
+
+
+def test_nobody_is_blamed_for_what_an_unseen_consumer_may_have_taken(wire):
+    for _ in range(3):
+        publish_and_leave(wire, level=2)
+    restart(wire)
+    count_until_certain(wire, 1, consumers={"q": 1})
+    assert entries_of(wire, risks.UNCONFIRMED) == [(False, ("p1",))]
 
 
 def test_a_loss_names_its_publisher_also_long_after_that_has_ended(wire):

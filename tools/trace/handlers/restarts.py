@@ -6,6 +6,7 @@ network looks like a restart, so no copy is lost unless something is missing.
 """
 
 import math
+from collections import Counter
 from collections.abc import Iterable
 from dataclasses import dataclass
 
@@ -256,6 +257,8 @@ class RestartAuditor:
         state = self._state
         name = recovery.queue.name
         fates = _decide_fates(self._copies_from_before_the_stop(name), recovery, missing, room)
+        if recovery.is_total(missing):
+            self._record_losses_among_unknown(recovery, fates, room, at)
         self._count_losses(recovery, missing, fates, at)
         for copy, fate in fates.items():
             if fate == SURVIVED:
@@ -266,6 +269,22 @@ class RestartAuditor:
                 state.dead_letter_or_drop(copy, _explain_loss(copy, recovery, False), at)
             else:
                 state.dead_letter_or_drop(copy, _explain_doubt(copy), at)
+
+    def _record_losses_among_unknown(
+        self, recovery: _Recovery, fates: dict[MessageCopy, str], room: int, at: float
+    ) -> None:
+        """Record a loss for each publisher that has more copies in doubt than can be left.
+
+        Whatever any other publisher has in doubt may all be in the queue."""
+        room -= list(fates.values()).count(SURVIVED)
+        in_doubt = Counter(
+            (copy.publisher, _explain_loss(copy, recovery, False).loss)
+            for copy, fate in fates.items()
+            if fate == UNKNOWN
+        )
+        for (publisher, rule), copies in in_doubt.items():
+            if rule and copies > room:
+                self._state.processes.record_message_loss(rule, recovery.queue.name, publisher, at)
 
     def _copies_from_before_the_stop(self, queue: str) -> list[MessageCopy]:
         copies = self._copies.ready_in_queue(queue)
