@@ -272,6 +272,32 @@ def test_the_entries_of_a_program_go_when_it_is_corrected(wire):
     assert wire.snapshot().risks == ()
 
 
+@pytest.mark.parametrize("consumes", [False, True], ids=["does nothing", "consumes"])
+def test_a_script_that_shares_a_publishers_name_does_not_take_its_place(wire, consumes):
+    def assert_publisher_has_sent(total):
+        snapshot = wire.snapshot(clients.LINGER_S)
+        assert "p1" in [program.id for program in snapshot.programs]
+        assert [sum(each.totals.values()) for each in snapshot.sent] == [total]
+        [risk] = snapshot.risks
+        assert risk.text.startswith("tienda publica sin esperar")
+
+    publish_and_leave(wire, level=2, name="tienda")
+    wire.close(wire.consume("tienda", "quorum") if consumes else wire.connect("tienda"), "closed")
+    assert_publisher_has_sent(1)
+    publish_and_leave(wire, level=2, name="tienda")
+    assert_publisher_has_sent(2)
+
+
+@pytest.mark.parametrize("consumes", [False, True], ids=["does nothing", "consumes"])
+def test_the_entry_of_a_run_that_only_declared_goes_with_any_next_run(wire, consumes):
+    first = wire.connect("tienda")
+    wire.handle(TopologyChanged, first, "/", declared="q", durable=False)
+    wire.close(first)
+    assert len(wire.snapshot().risks) == 1
+    wire.close(wire.consume("tienda", "q") if consumes else wire.connect("tienda"), "closed")
+    assert wire.snapshot().risks == ()
+
+
 def test_a_careful_publisher_does_not_remove_the_entries_of_a_careless_one(wire):
     for level in 1, 3, 3:
         publish_and_leave(wire, level=level)

@@ -139,9 +139,9 @@ class Processes:
         return not (is_replaced or process.has_been_disconnected_for(linger_s, at))
 
     def _later_processes(self, process: ClientProcess) -> Iterator[ClientProcess]:
-        """Yield the later processes, except those that have only just connected."""
+        """Yield the later processes that can take the place of this one."""
         for other in self._processes[self._processes.index(process) + 1 :]:
-            if other.is_role_determined:
+            if other.can_replace(process):
                 yield other
 
     def _may_reconnect(self, process: ClientProcess, ours: Collection[int]) -> bool:

@@ -103,17 +103,20 @@ class ClientProcess:
             return "consumer"
         return "publisher" if self.exchanges else "other"
 
-    @property
-    def is_role_determined(self) -> bool:
-        """Whether the process has published, consumed or disconnected."""
-        return self.role != "other" or not self.connections
-
     def is_among(self, pids: Collection[int]) -> bool:
         """Return whether it is one of these scripts, not an earlier process with the same pid."""
         return self.pid in pids and not self.has_left
 
     def has_been_disconnected_for(self, duration_s: float, at: float) -> bool:
         return not self.connections and at >= self.disconnected_at + duration_s
+
+    def can_replace(self, earlier: ClientProcess) -> bool:
+        """Return whether it has the role of the earlier process, if that had one.
+
+        A name is not enough, because all scripts of a project may share it. A process without a
+        role counts only once it has ended, because it may have only just connected."""
+        is_role_determined = self.role != "other" or not self.connections
+        return is_role_determined and earlier.role in (self.role, "other")
 
     def is_next_run_of(self, earlier: ClientProcess) -> bool:
         """Return whether it has the same name or, without a name, consumes from the same queues."""

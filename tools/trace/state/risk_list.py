@@ -71,7 +71,7 @@ def _current_violations(processes: list[ClientProcess], at: float) -> Iterator[R
         if not (process.risks or process.losses) or _is_forgotten(process, at):
             continue
         later = [] if process.connections else processes[position + 1 :]
-        successors = [other for other in later if other.is_role_determined]
+        successors = [other for other in later if other.can_replace(process)]
         is_replaced = any(other.is_next_run_of(process) for other in successors)
         is_name_taken = any(other.name == process.name for other in successors)
         for rule, queues in (process.risks | process.losses).items():
