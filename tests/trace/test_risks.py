@@ -599,6 +599,34 @@ def test_one_refusal_names_all_differences_and_offers_to_free_only_the_kits_name
     assert not board.snapshot().name_taken
 
 
+def refuse_declaration_of_q(wire):
+    text = "PRECONDITION_FAILED - inequivalent arg 'x-queue-type' for queue 'q' in vhost '/'"
+    wire.handle(RequestRefused, wire.connect("mío.py"), "", "", 406, text, QueueDeclaration("q"))
+
+
+def test_a_refusal_that_has_ended_does_not_return_with_the_queue():
+    wire = wire_with("quorum")
+    refuse_declaration_of_q(wire)
+    assert "406" in wire.snapshot().refusal
+    for queues in [], [BrokerQueue("q")]:
+        wire.set_topology(Topology(queues))
+        assert not wire.snapshot().refusal
+    refuse_declaration_of_q(wire)
+    assert "406" in wire.snapshot().refusal
+
+
+def test_a_refusal_outlasts_a_listing_that_came_too_early_to_have_its_queue():
+    wire = WrittenWire(Topology())
+    wire.handle(TopologyChanged, wire.connect("otro.py"), "/", declared="q")
+    refuse_declaration_of_q(wire)
+    early = Topology()
+    early.asked_at = wire.at + 0.001
+    wire.tracker.handle_topology(early, early.asked_at)
+    wire.snapshot()
+    wire.set_topology(Topology([BrokerQueue("q")]))
+    assert "406" in wire.snapshot().refusal
+
+
 def test_an_unknown_refusal_is_quoted_as_text():
     event = RequestRefused(0, 1, "mío.py", "", 540, "NOT_IMPLEMENTED - {0}\u202e")
     sentence = refusals.BrokerRefusal("mío.py", event).explain(Topology(), None).text

@@ -383,9 +383,15 @@ class TrackerState:
         return program
 
     def _explain_refusal(self, at: float) -> RefusalExplanation:
-        if self.refusal and at < self.refusal.event.at + REFUSAL_DISPLAY_S:
-            return self.refusal.explain(self.topology, self.login)
-        return RefusalExplanation()
+        """Explain the refusal, and forget it once the queue that was in the way is gone.
+
+        Otherwise it would return with the next queue of that name."""
+        if not self.refusal or at >= self.refusal.event.at + REFUSAL_DISPLAY_S:
+            return RefusalExplanation()
+        explanation = self.refusal.explain(self.topology, self.login)
+        if not explanation.text and self.is_topology_current_at(self.refusal.event.at):
+            self.refusal = None
+        return explanation
 
     def _count_untracked_messages(self, snapshot: Snapshot) -> Counter[tuple[str, str]]:
         """Return how many messages have no copy, by queue and state."""
