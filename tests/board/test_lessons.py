@@ -7,6 +7,7 @@ import time
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
+from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
@@ -751,9 +752,47 @@ def test_a_slow_start_of_the_broker_is_awaited_and_no_consumer_is_blamed(
     assert "arranca su consumidor" in panel_after(120)[1]
 
 
-def test_progress_knows_the_lesson_that_was_played_last(tmp_path):
-    first, second = map(parser.read, parser.files()[:2])
-    assert Progress(tmp_path).latest_lesson == ""
-    for lesson in first, second, first:
-        Progress(tmp_path).mark_reached(lesson, 1)
-        assert Progress(tmp_path).latest_lesson == lesson.name
+def interrupted_lessons(folder: Path) -> list[str]:
+    """Return the number of each lesson that a new board takes for interrupted."""
+    lessons = map(parser.read, parser.files())
+    return [lesson.name[:2] for lesson in filter(Progress(folder).is_interrupted, lessons)]
+
+
+def test_the_lesson_that_was_played_last_is_interrupted_until_the_class_is_prepared(
+    tmp_path: Path,
+) -> None:
+    lessons = [*map(parser.read, parser.files())]
+    assert interrupted_lessons(tmp_path) == []
+    for number, step in (0, 1), (3, 0), (0, 1), (3, 0):
+        Progress(tmp_path).mark_reached(lessons[number], step)
+        assert interrupted_lessons(tmp_path) == [f"{number:02}"]
+    Progress(tmp_path).rewind(lessons)
+    assert interrupted_lessons(tmp_path) == []
+    assert not any(map(Progress(tmp_path).step_to_resume, lessons))
+    Progress(tmp_path).mark_reached(lessons[3], 0)
+    assert interrupted_lessons(tmp_path) == ["03"]
+
+
+def test_a_lesson_that_has_ended_with_a_skipped_step_is_not_interrupted(tmp_path: Path) -> None:
+    lesson = parser.read(parser.FOLDER / "10-tres-maneras.ini")
+    for number in 0, 1, 3, 4, 5:
+        Progress(tmp_path).mark_completed(lesson, number)
+    assert interrupted_lessons(tmp_path) == [] and Progress(tmp_path).has_ended(lesson)
+
+
+@pytest.mark.parametrize(
+    "position, step, interrupted",
+    [("Rómpelo", 1, ["03"]), ("En colas clásicas", 0, []), (None, 1, [])],
+    ids=["left", "rewound", "ended"],
+)
+def test_progress_of_version_15_goes_on_at_the_same_step(
+    tmp_path: Path, position: str | None, step: int, interrupted: list[str]
+) -> None:
+    first, third = (parser.read(parser.files()[number]) for number in (0, 3))
+    stored = {
+        third.name: ["En colas clásicas", "Pregunta"],
+        "positions": {first.name: "Reenviar", third.name: position},
+    }
+    (tmp_path / "lecciones.json").write_text(json.dumps(stored))
+    assert [*map(Progress(tmp_path).step_to_resume, (first, third))] == [4, step]
+    assert interrupted_lessons(tmp_path) == interrupted

@@ -3,6 +3,7 @@
 import json
 import re
 import time
+from collections.abc import Callable
 
 import pytest
 
@@ -57,7 +58,7 @@ def test_a_lesson_goes_on_at_the_skipped_step_and_where_it_was_left_the_second_t
     for name in "Ver la respuesta", "Continuar", "Siguiente", "Ver la respuesta":
         reader.press(name)
         reader.panel()
-    resume(reader, "paso 2 de 3", 1)
+    resume(reader, "✓ falta el paso 2", 1)
     for name in "Ver la respuesta", "Continuar", "Ver la respuesta":
         reader.press(name)
     resume(reader, "✓ hecho", 0)
@@ -72,14 +73,31 @@ def test_a_lesson_goes_on_at_the_skipped_step_and_where_it_was_left_the_second_t
 
 
 @pytest.mark.heavy(reason="CI has quicker tests of the board")
-def test_the_blue_button_of_a_new_board_goes_on_at_the_step_that_was_left(start):
+@pytest.mark.parametrize("step", [0, 1])
+def test_the_blue_button_of_a_new_board_goes_on_at_the_step_that_was_left(start, step):
     reader = start(QUESTIONS)
-    reader.open("mía.ini", 1)
+    reader.open("mía.ini", step)
     reader.page.goto("about:blank")
     assert reader.board.process.interrupt() == 0
     reader = start(QUESTIONS)
-    reader.press("Seguir en el paso 2 de «Mía»")
-    reader.is_at(1)
+    reader.press(f"Seguir en el paso {step + 1} de «Mía»")
+    reader.is_at(step)
+
+
+@pytest.mark.heavy(reason="CI has quicker tests of the board")
+def test_after_the_end_of_a_lesson_the_blue_button_offers_no_step_that_was_skipped(
+    start: Callable[[str], Reader],
+) -> None:
+    reader = start(QUESTIONS)
+    for name in "Empezar la lección", "Ver la respuesta", "Continuar", "Siguiente":
+        reader.press(name)
+        reader.panel()
+    reader.press("Siguiente")
+    reader.press("Tablero libre")
+    reader.page.get_by_role("button", name="Lecciones").click()
+    expect(reader.page.locator("#lessons strong")).to_have_text("✓ falta el paso 2")
+    reader.press("Empezar la lección")
+    reader.is_at(0)
 
 
 @pytest.mark.heavy(reason="CI has quicker tests of the board")

@@ -52,11 +52,12 @@ def write_lesson(folder: Path, text: str) -> str:
 
 
 def store_rehearsal(kit: Kit) -> None:
-    """Store that the class was played without step 6, and every other lesson up to step 2."""
+    """Store that the class was left at step 6, and every other lesson up to step 2."""
     done = {name: [lesson.steps[0].title] for name, lesson in LESSONS.items()}
     done[CLASS.name] = [step.title for number, step in enumerate(CLASS.steps) if number != 5]
     kit.state.mkdir(exist_ok=True)
-    (kit.state / "lecciones.json").write_text(json.dumps(done | {"positions": {CLASS.name: None}}))
+    positions = {CLASS.name: CLASS.steps[5].title}
+    (kit.state / "lecciones.json").write_text(json.dumps(done | {"positions": positions}))
 
 
 @pytest.mark.heavy(reason="CI has quicker tests of the board")

@@ -50,7 +50,8 @@ class LessonSummary(TypedDict, total=False):
     title: str
     done: list[bool]  # for each step
     step: int  # at which it goes on
-    is_latest: bool  # it was played last
+    is_interrupted: bool  # the first screen offers to go on with it
+    has_ended: bool  # `step` is then one that was skipped, or the first
     summary: str  # what was learned
     outlook: str  # what comes next
     command: str  # what to type next, if no lesson follows
@@ -224,7 +225,8 @@ class LessonController:
                     "title": lesson.title,
                     "done": self._progress.completion_by_step(lesson),
                     "step": self._progress.step_to_resume(lesson),
-                    "is_latest": file.name == self._progress.latest_lesson,
+                    "is_interrupted": self._progress.is_interrupted(lesson),
+                    "has_ended": self._progress.has_ended(lesson),
                     "summary": lesson.texts.get("resumen", ""),
                     "outlook": lesson.texts.get("después", ""),
                     "command": use_venv_python(lesson.texts.get("comando", "")),
@@ -272,9 +274,11 @@ class LessonController:
                 elif freeing.has_kit_queues(settings):
                     line += f" {OTHERS_QUEUES_STAY}"
                 self._scripts.environment["QUEUE_TYPE"] = self._configured_queue_type
-            if self._player:
+            if player := self._player:
                 self._scripts.stop_all()
                 self._end_lesson()
+                if request.get("ended") is True:  # Its last step may have been skipped.
+                    self._progress.mark_reached(player.lesson, len(player.lesson.steps))
         return line
 
     def _reset_for_teaching(self, request: Request) -> str:
@@ -283,9 +287,11 @@ class LessonController:
                 self._ensure_broker(), self._configured_queue_type, request, always_confirm=True
             )
             self._end_lesson()
+            lessons = []
             for file in parser.files():
-                with suppress(KitError):  # the list of lessons says what is wrong with it
-                    self._progress.rewind(parser.read(file))
+                with suppress(KitError):  # the first screen says what is wrong with it
+                    lessons.append(parser.read(file))
+            self._progress.rewind(lessons)
         return (
             "Las colas están vacías, las lecciones vuelven al paso 1, y lo que arranques aquí"
             f" espera 1, 2 y 4 s.{self._external_consumers_notice()}"

@@ -1,9 +1,10 @@
-"""Store which steps of each lesson are complete, and the step at which it was left.
+"""Store each lesson's complete steps and the step at which it was left, and which was interrupted.
 
 Steps are identified by title, not by number, because a lesson file may gain a step later.
 """
 
 import json
+from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import Path
 
@@ -12,25 +13,34 @@ from terminal.config import KitError
 from tools.lessons.parser import Lesson
 from tools.system.files import write_private_file
 
-POSITIONS = "positions"  # the one key of the file that is not the name of a lesson
+# The keys of the file that are not the name of a lesson
+POSITIONS = "positions"
+INTERRUPTED = "interrupted"
 
 
 class Progress:
     def __init__(self, state_dir: Path) -> None:
         self._file = state_dir / "lecciones.json"
         self._titles: dict[str, set[str]] = {}  # of the complete steps
-        # A title, or None after the last step. The lesson that was played last is the last key.
-        self._positions: dict[str, str | None] = {}
+        self._positions: dict[str, str | None] = {}  # a title, or None after the last step
+        self._interrupted: str | None = None  # a lesson's name, or ""; None if the file lacks it
         with suppress(OSError, ValueError, TypeError, AttributeError):  # missing or damaged
             stored = json.loads(self._file.read_bytes())
             positions = stored.pop(POSITIONS, {})
+            self._interrupted = stored.pop(INTERRUPTED, None)
             self._titles = {name: set(map(str, titles)) for name, titles in stored.items()}
             self._positions = dict(positions.items())
 
-    @property
-    def latest_lesson(self) -> str:
-        """The name of the lesson that was played last, or ""."""
-        return next(reversed(self._positions), "")
+    def is_interrupted(self, lesson: Lesson) -> bool:
+        """Return whether the lesson was played last, and has neither ended nor been rewound."""
+        if self._interrupted is not None:
+            return lesson.name == self._interrupted
+        # Up to 15.0, the last position was that lesson's, and a first step could also be a rewind.
+        is_latest = lesson.name == next(reversed(self._positions), "")
+        return is_latest and not self.has_ended(lesson) and self.step_to_resume(lesson) > 0
+
+    def has_ended(self, lesson: Lesson) -> bool:
+        return self._positions.get(lesson.name, "") is None
 
     def completion_by_step(self, lesson: Lesson) -> list[bool]:
         """Return whether each step of the lesson is complete."""
@@ -49,10 +59,11 @@ class Progress:
             return 0 if all(done) else done.index(False)
         return max((number + 1 for number, is_done in enumerate(done) if is_done), default=0)
 
-    def rewind(self, lesson: Lesson) -> None:
-        """Make the lesson go on at its first step. Its complete steps stay marked."""
-        if self.step_to_resume(lesson):
-            self.mark_reached(lesson, 0)
+    def rewind(self, lessons: Iterable[Lesson]) -> None:
+        """Make the lessons go on at their first step. Their complete steps stay marked."""
+        self._positions |= {lesson.name: lesson.steps[0].title for lesson in lessons}
+        self._interrupted = ""
+        self._write()
 
     def mark_reached(self, lesson: Lesson, number: int) -> None:
         self._save(lesson, set(), number)
@@ -67,13 +78,16 @@ class Progress:
         """Add the titles and set the position. The file is written only if that changes it."""
         titles = self._titles.setdefault(lesson.name, set())
         position = lesson.steps[number].title if number < len(lesson.steps) else None
-        is_in_place = lesson.name == self.latest_lesson and position == self._positions[lesson.name]
-        if completed <= titles and is_in_place:
-            return
-        titles |= completed
-        self._positions.pop(lesson.name, None)
-        self._positions[lesson.name] = position
-        stored = {**self._titles, POSITIONS: self._positions}
+        interrupted = "" if position is None else lesson.name
+        before = self._positions.get(lesson.name, ""), self._interrupted
+        if not completed <= titles or before != (position, interrupted):
+            titles |= completed
+            self._positions[lesson.name] = position
+            self._interrupted = interrupted
+            self._write()
+
+    def _write(self) -> None:
+        stored = {**self._titles, POSITIONS: self._positions, INTERRUPTED: self._interrupted}
         try:
             write_private_file(self._file, json.dumps(stored, default=sorted))
         except KitError as error:  # the lesson can continue without saved progress

@@ -66,7 +66,7 @@ export class LessonPanel {
       await this._run({do: "lesson", lesson, step}, "Preparando el paso");
       focused.focus();
     } else {
-      await this._run({do: "leave"}, "Salir");
+      await this._run({do: "leave", ended: true}, "Salir");
       await this._welcome({ended: lesson});
     }
   }

@@ -26,7 +26,7 @@ export async function welcome(run, open, {withList = false, ended = ""} = {}) {
     open(lesson, step);
   };
   // Whatever goes on in the middle of a lesson has this button beside it.
-  const offerRestart = (button, {name, title, step} = {}) => {
+  const offerRestart = (button, {name, title} = {}, step = 0) => {
     button.hidden = !step;
     button.title = title ?? "";
     button.onclick = enter(name, 0);
@@ -34,15 +34,18 @@ export async function welcome(run, open, {withList = false, ended = ""} = {}) {
   };
   const playable = lessons.filter(({name}) => name);
   const index = playable.findIndex(({name}) => name === ended);
-  const interrupted = playable.find(({is_latest: isLatest, step}) => isLatest && step);
+  const interrupted = playable.find((lesson) => lesson.is_interrupted);
   const following = playable[index]?.command ? undefined : playable[index + 1];
   const next = index < 0 ? interrupted ?? playable[0] : following;
+  const nextStep = next?.has_ended ? 0 : next?.step;
+  const start = interrupted || nextStep ? `Seguir en el paso ${nextStep + 1} de «${next.title}»`
+    : "Empezar la lección";
   showEnding(playable[index]);
-  setText(byId("begin"), index < 0 ? describeStart(next) : `Seguir con «${next?.title}»`);
+  setText(byId("begin"), index < 0 ? start : `Seguir con «${next?.title}»`);
   setText(byId("begin-again"), index < 0 ? AGAIN : `Empezar «${next?.title}» desde el principio`);
   byId("begin").hidden = !next;
-  byId("begin").onclick = enter(next?.name, next?.step);
-  offerRestart(byId("begin-again"), next);
+  byId("begin").onclick = enter(next?.name, nextStep);
+  offerRestart(byId("begin-again"), next, nextStep);
   byId("free").onclick = choose({do: "leave"}, "Tablero libre");
   byId("close-welcome").hidden = !withList;
   byId("close-welcome").onclick = () => dialog.close();
@@ -54,7 +57,7 @@ export async function welcome(run, open, {withList = false, ended = ""} = {}) {
       const button = make("button", "", title);
       button.append(make("strong", "", describeProgress(lesson)));
       button.onclick = enter(name, step);
-      item.append(button, offerRestart(make("button", "again", AGAIN), lesson),
+      item.append(button, offerRestart(make("button", "again", AGAIN), lesson, step),
         ...warningLines(warnings));
     }
     return item;
@@ -63,15 +66,13 @@ export async function welcome(run, open, {withList = false, ended = ""} = {}) {
   dialog.showModal();
 }
 
-function describeStart(lesson) {
-  return lesson?.step ? `Seguir en el paso ${lesson.step + 1} de «${lesson.title}»`
-    : "Empezar la lección";
-}
-
-function describeProgress({done, step}) {
+function describeProgress({done, step, has_ended: hasEnded}) {
   const position = `paso ${step + 1} de ${done.length}`;
   if (done.every(Boolean)) {
     return step ? `✓ ${position}` : "✓ hecho";
+  }
+  if (hasEnded) {
+    return `✓ falta el paso ${step + 1}`;
   }
   return step || done.includes(true) ? position : "";
 }
