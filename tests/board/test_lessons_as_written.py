@@ -4,6 +4,7 @@ import json
 import re
 import time
 from collections.abc import Callable
+from pathlib import Path
 
 import pytest
 
@@ -244,3 +245,20 @@ def test_the_list_names_a_word_without_effect_and_is_closed_without_leaving_the_
     page.get_by_role("button", name="Cerrar").click()
     expect(page.get_by_role("dialog")).to_be_hidden()
     reader.is_at(1)
+
+
+@pytest.mark.heavy(reason="CI has quicker tests of the board")
+def test_an_error_in_the_first_lesson_is_in_view_and_no_other_lesson_takes_its_place(
+    start: Callable[[str], Reader], tmp_path: Path
+) -> None:
+    (tmp_path / "otra.ini").write_text(QUESTIONS, encoding="utf-8")
+    reader = start("[a]\npregunat = ¿Qué?\n")
+    page = reader.page
+    expect(page.get_by_text(re.compile("mía.ini, línea 4.*«pregunat»"))).to_be_in_viewport(ratio=1)
+    expect(page.get_by_role("dialog").get_by_role("button")).to_have_text(["Tablero libre"])
+    check_layout(page, "error", SCREENS[-1])
+    (tmp_path / "mía.ini").write_text("[a]\npregunta = ¿Qué?\n", encoding="utf-8")
+    (tmp_path / "otra.ini").write_text("hola", encoding="utf-8")
+    page.reload()
+    reader.press("Empezar la lección")
+    assert reader.panel()["question"] == "¿Qué?"

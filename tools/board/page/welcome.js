@@ -32,34 +32,34 @@ export async function welcome(run, open, {withList = false, ended = ""} = {}) {
     button.onclick = enter(name, 0);
     return button;
   };
-  const playable = lessons.filter(({name}) => name);
-  const index = playable.findIndex(({name}) => name === ended);
-  const interrupted = playable.find((lesson) => lesson.is_interrupted);
-  const following = playable[index]?.command ? undefined : playable[index + 1];
-  const next = index < 0 ? interrupted ?? playable[0] : following;
+  // A file with an error keeps its place, so that no other lesson is opened in its stead.
+  const index = lessons.findIndex(({name}) => name === ended);
+  const interrupted = lessons.find((lesson) => lesson.is_interrupted);
+  const following = lessons[index]?.command ? undefined : lessons[index + 1];
+  const next = index < 0 ? interrupted ?? lessons[0] : following;
   const nextStep = next?.has_ended ? 0 : next?.step;
   const start = interrupted || nextStep ? `Seguir en el paso ${nextStep + 1} de «${next.title}»`
     : "Empezar la lección";
-  showEnding(playable[index]);
+  showEnding(lessons[index]);
   setText(byId("begin"), index < 0 ? start : `Seguir con «${next?.title}»`);
   setText(byId("begin-again"), index < 0 ? AGAIN : `Empezar «${next?.title}» desde el principio`);
-  byId("begin").hidden = !next;
+  byId("begin").hidden = !next?.name;
   byId("begin").onclick = enter(next?.name, nextStep);
   offerRestart(byId("begin-again"), next, nextStep);
   byId("free").onclick = choose({do: "leave"}, "Tablero libre");
   byId("close-welcome").hidden = !withList;
   byId("close-welcome").onclick = () => dialog.close();
   byId("prepare").onclick = choose({do: "prepare"}, "Preparando la clase");
-  byId("lessons").replaceChildren(...lessons.map((lesson) => {
-    const {name, title, step, problem, warnings = []} = lesson;
-    const item = make("li", "", problem);
-    if (!problem) {
-      const button = make("button", "", title);
-      button.append(make("strong", "", describeProgress(lesson)));
-      button.onclick = enter(name, step);
-      item.append(button, offerRestart(make("button", "again", AGAIN), lesson, step),
-        ...warningLines(warnings));
-    }
+  byId("lesson-problems").replaceChildren(
+    ...lessons.filter(({problem}) => problem).map(({problem}) => make("p", "", problem)));
+  byId("lessons").replaceChildren(...lessons.filter(({name}) => name).map((lesson) => {
+    const {name, title, step, warnings} = lesson;
+    const item = make("li");
+    const button = make("button", "", title);
+    button.append(make("strong", "", describeProgress(lesson)));
+    button.onclick = enter(name, step);
+    item.append(button, offerRestart(make("button", "again", AGAIN), lesson, step),
+      ...warningLines(warnings));
     return item;
   }));
   dialog.querySelector("details").open = withList;
