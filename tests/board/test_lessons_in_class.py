@@ -353,3 +353,20 @@ def test_a_board_that_was_closed_in_lesson_13_names_it_and_goes_on_there(
     reader.press(label)
     reader.is_at(1)
     assert reader.panel() == before and kit.consumers("email_queue") == 1
+
+
+@pytest.mark.any_broker
+@pytest.mark.heavy(reason="CI has quicker tests of the board")
+def test_a_copy_of_a_lesson_is_listed_last_with_the_name_of_its_file(
+    kit: Kit, tmp_path: Path
+) -> None:
+    more = write_lesson(tmp_path, "[a]\n")
+    (tmp_path / "mía.ini").copy(tmp_path / "mía - copia.ini")
+    (tmp_path / "otra.ini").write_text("[a]\n")
+    board = Board(kit, folder=kit.state / "no node", more=more)
+    lessons = json.loads(board.page.ask("GET", "lesson?list")[1])["lessons"]
+    assert [(lesson["name"], lesson["title"]) for lesson in lessons] == [
+        ("mía.ini", "Mía"),
+        ("otra.ini", "otra"),
+        ("mía - copia.ini", "Mía (mía - copia.ini)"),
+    ]

@@ -205,7 +205,7 @@ class LessonController:
             result["since"] = self._since
             result["position"] = self._log.last_sequence_number
         if with_list:
-            result["lessons"] = list(self._iter_lesson_summaries())
+            result["lessons"] = self._list_lessons()
         return result
 
     def _save_progress(self, player: StepPlayer) -> None:
@@ -213,25 +213,36 @@ class LessonController:
         mark = self._progress.mark_completed if player.is_done else self._progress.mark_reached
         mark(player.lesson, player.number)
 
-    def _iter_lesson_summaries(self) -> Iterator[LessonSummary]:
+    def _list_lessons(self) -> list[LessonSummary]:
+        """A lesson that repeats a title goes last, with its file's name: it may be a backup."""
+        summaries: list[LessonSummary] = []
+        copies = []
         for file in parser.files():
             try:
-                lesson = parser.read(file)
+                summary = self._summarize(parser.read(file))
             except KitError as error:
-                yield {"problem": str(error)}
+                summaries.append({"problem": str(error)})
+                continue
+            if any(earlier.get("title") == summary["title"] for earlier in summaries):
+                summary["title"] += f" ({file.name})"
+                copies.append(summary)
             else:
-                yield {
-                    "name": file.name,
-                    "title": lesson.title,
-                    "done": self._progress.completion_by_step(lesson),
-                    "step": self._progress.step_to_resume(lesson),
-                    "is_interrupted": self._progress.is_interrupted(lesson),
-                    "has_ended": self._progress.has_ended(lesson),
-                    "summary": lesson.texts.get("resumen", ""),
-                    "outlook": lesson.texts.get("después", ""),
-                    "command": use_venv_python(lesson.texts.get("comando", "")),
-                    "warnings": lesson.warnings,
-                }
+                summaries.append(summary)
+        return summaries + copies
+
+    def _summarize(self, lesson: Lesson) -> LessonSummary:
+        return {
+            "name": lesson.name,
+            "title": lesson.title,
+            "done": self._progress.completion_by_step(lesson),
+            "step": self._progress.step_to_resume(lesson),
+            "is_interrupted": self._progress.is_interrupted(lesson),
+            "has_ended": self._progress.has_ended(lesson),
+            "summary": lesson.texts.get("resumen", ""),
+            "outlook": lesson.texts.get("después", ""),
+            "command": use_venv_python(lesson.texts.get("comando", "")),
+            "warnings": lesson.warnings,
+        }
 
     # ------------------------------------------------------------ request handlers
 

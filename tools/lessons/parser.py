@@ -167,8 +167,11 @@ class Lesson:
 
 
 def files() -> list[Path]:
-    """Return the lesson files, including those to whose name Notepad has appended .txt."""
-    return sorted(FOLDER.glob("[!.]*.ini")) + sorted(FOLDER.glob("[!.]*.ini.txt"))
+    """Return the lesson files, including those to whose name Notepad has appended .txt.
+
+    The order ignores the suffix, so that `a.ini` comes before its copy `a - copia.ini`."""
+    plain = sorted(FOLDER.glob("[!.]*.ini"), key=lambda file: file.with_suffix(""))
+    return plain + sorted(FOLDER.glob("[!.]*.ini.txt"))
 
 
 def read(file: Path) -> Lesson:
