@@ -16,7 +16,7 @@ from terminal.config import ROOT, KitError
 from tools.board.validation import MAX_EVENTS
 from tools.lessons import excerpts, page, parser, waiting
 from tools.lessons.conditions import KEYWORDS, ConditionChecker
-from tools.lessons.player import StepPlayer
+from tools.lessons.player import BROKER_HINTS, StepPlayer
 from tools.lessons.progress import Progress
 from tools.trace.log.entries import (
     DEAD,
@@ -750,6 +750,35 @@ def test_a_slow_start_of_the_broker_is_awaited_and_no_consumer_is_blamed(
     player.handle_trace_entry(with_ready(1))
     assert panel_after(100) == (True, "")  # The consumer is connecting again.
     assert "arranca su consumidor" in panel_after(120)[1]
+
+
+@pytest.mark.parametrize(
+    "task, button", [("publicar", "Publicar un evento"), ("reiniciar", "Reiniciar el broker")]
+)
+def test_the_start_that_the_panel_offers_for_a_killed_broker_is_awaited(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, task: str, button: str
+) -> None:
+    clock = SimpleNamespace(monotonic=lambda: 0)
+    monkeypatch.setattr("tools.lessons.player.time", clock)
+    player = StepPlayer(lesson_of(tmp_path, f"[a]\nhaz = {task} -> email: ack"), 0, with_ready(0))
+    offer = (False, "Arrancar el broker", BROKER_HINTS["down"][0])
+
+    def panel() -> tuple[bool, str, str]:
+        status = player.status()
+        return status["under_way"], status["button"], status["detour"]
+
+    player.handle_trace_entry(with_ready(0, "down"))
+    assert panel() == offer
+    player.handle_action_button(dict(player.status()["next_order"]))
+    clock.monotonic = lambda: 25
+    assert panel() == (True, button, "")
+    assert player.status()["awaited"] == "Esperando a que el broker arranque… 25 s"
+    clock.monotonic = lambda: 95
+    assert panel() == offer
+    player.handle_trace_entry(with_ready(0))
+    assert panel() == (False, button, "") and not player.status()["awaited"]
+    player.handle_trace_entry(with_ready(0, "down"))
+    assert panel() == offer
 
 
 def interrupted_lessons(folder: Path) -> list[str]:

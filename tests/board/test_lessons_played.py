@@ -252,7 +252,9 @@ def test_after_the_broker_is_killed_the_next_button_starts_it(reader):
     reader.do_task()
     assert reader.board.page.do(do="broker", act="kill")[0] == 200
     expect(reader.page.locator("#lesson-detour")).to_contain_text("El broker está parado")
-    reader.press("Arrancar el broker")
+    with reader.page.expect_response("**/do", timeout=WAIT_S * 1000):
+        reader.page.locator("#go").click()
+        expect(reader.page.locator("#go")).to_contain_text("Esperando a que el broker arranque")
     expect(reader.page.locator("#lesson-detour")).to_be_empty()
 
 

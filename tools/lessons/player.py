@@ -116,6 +116,7 @@ class StepPlayer:
         self._pressed_at: float | None = None  # when the task's button was last pressed
         self._acted_at: float | None = None  # the same for any button, or for a terminal
         self._is_starting_broker = False  # the task's button for a start or a restart was pressed
+        self._start_pressed_at: float | None = None  # any such button, until the broker is back
         self._is_broker_button_refused = False
         self._has_rate = any(task.action["do"] == "rate" for task in self.step.tasks)
         self.has_outbox = any(task.action["do"] == "register" for task in self.step.tasks)
@@ -155,7 +156,7 @@ class StepPlayer:
 
     @property
     def _is_broker_on_its_way(self) -> bool:
-        return self._is_starting_broker and self._observer.snapshot.broker == "down"
+        return self._start_pressed_at is not None and self._observer.snapshot.broker == "down"
 
     @property
     def _is_overdue(self) -> bool:
@@ -166,6 +167,8 @@ class StepPlayer:
         if self.current_task:
             if isinstance(entry, Snapshot):
                 self._update_last_activity_time(self.current_task, entry)
+                if self._is_broker_on_its_way and entry.broker != "down":
+                    self._start_pressed_at = None
             self._observer.handle_trace_entry(entry)
             if isinstance(entry, Snapshot):  # check now, because a count may match only briefly
                 self.complete_satisfied_tasks()
@@ -222,6 +225,8 @@ class StepPlayer:
         if request["do"] == "broker":
             is_expected = request.get("act") == self.current_task.action.get("act")
             self._is_starting_broker = is_expected and request.get("act") != "kill"
+            is_start = request.get("act") in ("start", "restart")
+            self._start_pressed_at = self._acted_at if is_start else None
         remedies = ("kill",) if self.current_task.is_broker_down else ("start", "thaw")
         if request.get("act") in remedies and request["act"] != self.current_task.action.get("act"):
             self._button_hint = ""
@@ -287,7 +292,8 @@ class StepPlayer:
             status["button"] = actions.button_label(action)
             status["explanation"] = task.explanation
             status["was_pressed"] = self._pressed_at is not None
-            status["under_way"] = self._pressed_at is not None and not self._is_overdue
+            is_awaited = status["was_pressed"] or self._is_broker_on_its_way
+            status["under_way"] = is_awaited and not self._is_overdue
             status["awaited"] = self._describe_awaited_broker(task.action)
             status["go_on"] = "Ya está" if is_command_repeated or not task.until else ""
             if self._relay_url and action.get("command", "").startswith("python"):
@@ -299,12 +305,12 @@ class StepPlayer:
 
     def _describe_awaited_broker(self, action: Action) -> str:
         """Return the label of the task's button while the broker stops or starts, or else ""."""
-        if self._pressed_at is None or not self._is_starting_broker:
+        if self._start_pressed_at is None:
             return ""
-        waited_s = time.monotonic() - self._pressed_at
+        waited_s = time.monotonic() - self._start_pressed_at
         if self._is_broker_on_its_way:
             return f"Esperando a que el broker arranque… {waited_s:.0f} s"
-        if action["act"] == "restart" and not self._observer.was_down:
+        if action.get("act") == "restart" and not self._observer.was_down:
             return f"Esperando a que el broker se detenga… {waited_s:.0f} s"
         return ""
 
@@ -319,6 +325,7 @@ class StepPlayer:
         self._pressed_at = None
         self._acted_at = None
         self._is_starting_broker = False
+        self._start_pressed_at = None
         self._observer.reset_for_new_task()
         if task := self.current_task:
             if actions.KINDS[task.action["do"]].publishes:
@@ -345,8 +352,8 @@ class StepPlayer:
         """Return what keeps the current task from completing, and an action that resolves it.
 
         The hint is "" if nothing is known to be wrong."""
-        if self._is_starting_broker:  # the broker and its clients are away for a while
-            return self._button_hint, None
+        if self._is_starting_broker or (self._is_broker_on_its_way and not self._is_overdue):
+            return self._button_hint, None  # The broker and its clients are away for a while.
         action, broker = task.action, self._observer.snapshot.broker
         if task.is_broker_down and task.until and broker != "down" and action["do"] != "broker":
             return STOP_HINT
