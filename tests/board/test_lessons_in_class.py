@@ -370,3 +370,22 @@ def test_a_copy_of_a_lesson_is_listed_last_with_the_name_of_its_file(
         ("otra.ini", "otra"),
         ("mía - copia.ini", "Mía (mía - copia.ini)"),
     ]
+
+
+@pytest.mark.any_broker
+@pytest.mark.heavy(reason="CI has quicker tests of the board")
+def test_a_step_of_text_stops_the_publisher_of_the_step_before_and_keeps_its_consumer(
+    kit: Kit, tmp_path: Path
+) -> None:
+    lesson = "[a]\ncon = loyalty\nhaz = ritmo 2 -> email listos 999\n[b]\nidea = Eso.\n"
+    board = Board(kit, folder=kit.state / "no node", more=write_lesson(tmp_path, lesson))
+    board.page.agree(do="lesson", lesson="mía.ini")
+    board.page.agree(do="rate", rate=2)
+
+    def roles(scene: dict) -> list[str]:
+        return [each["role"] for each in scene["programs"] if each["ours"] and not each["gone"]]
+
+    publishing = board.scene(lambda scene: "publisher" in roles(scene))
+    board.page.agree(do="lesson", lesson="mía.ini", step=1)
+    board.scene(lambda scene: scene["n"] > publishing["n"] and roles(scene) == ["consumer"])
+    assert kit.consumers("loyalty_queue") == 1

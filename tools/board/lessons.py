@@ -25,7 +25,12 @@ from tools.board.log import Log
 from tools.board.losses import MessageInventory
 from tools.board.scripts import ScriptRun, Scripts
 from tools.board.validation import InvalidRequest, Request, RequestHandler
-from tools.board.work import ScriptActivityStatus, ScriptActivityTracker, UnconfirmedEvents
+from tools.board.work import (
+    PUBLISHER_SCRIPTS,
+    ScriptActivityStatus,
+    ScriptActivityTracker,
+    UnconfirmedEvents,
+)
 from tools.lessons import parser
 from tools.lessons.actions import BY_VERB
 from tools.lessons.conditions import queue_alias
@@ -262,6 +267,9 @@ class LessonController:
                 self._start_consumers(step, keeps_service=keeps_counts)
                 if not keeps_counts:
                     self._reset_page_counters()
+            else:  # The consumers stay, because the step may be about the picture that they leave.
+                running = self._scripts.list_running()
+                self._scripts.stop([run for run in running if run.command[0] in PUBLISHER_SCRIPTS])
             with self._player_lock:
                 self._player = StepPlayer(
                     lesson, number, self._latest_snapshot, self.relay_url, self._broker_counts
