@@ -5,6 +5,7 @@ from collections.abc import Sequence
 
 from terminal import config
 from tools.brokers.control.node_errors import NodeError
+from tools.system.processes import new_process_group_options
 from tools.system.shell import command_line
 
 CTL_TIMEOUT_S = 120
@@ -28,6 +29,7 @@ def run_ctl(
             encoding="utf-8",
             errors="replace",
             timeout=timeout,
+            **new_process_group_options(),  # After Ctrl-C, the board lets it finish.
         )
     except subprocess.TimeoutExpired:
         raise NodeError(f"rabbitmqctl {arguments[0]} no contestó en {timeout:g} s.") from None
