@@ -10,7 +10,8 @@ from functools import partial
 
 import pytest
 
-from admin.queues import freeing
+from admin.queues import freeing, status
+from common.connection import connect
 from common.exchange import DEAD_LETTER_QUEUE, EXCHANGE
 from terminal.config import KitError
 from tests.support.board_process import Board
@@ -20,7 +21,7 @@ from tests.support.waiting import wait_until
 from tests.support.watched_broker import watched
 from tools.board import queues
 from tools.board.deletion import QueueDeleter
-from tools.board.losses import MessageInventory
+from tools.board.losses import LOOP_QUEUE, MessageInventory
 from tools.board.scripts import Scripts
 from tools.board.validation import ConfirmationRequired
 from tools.brokers.private.node import new_node
@@ -321,3 +322,23 @@ def test_a_kit_consumer_in_a_terminal_is_asked_about_only_if_it_could_not_go_on(
     wait_until(lambda: b"otro email en una terminal" in board.page.ask(name="lesson")[1], "a hint")
     assert "leen de email_queue" in board.page.reply(**CLASSIC)["question"]
     assert email.interrupt() == 0
+
+
+@pytest.mark.heavy(reason="the lesson's program runs for five seconds")
+@pytest.mark.parametrize("is_in_lesson, strangers", [(True, 0), (True, 1), (False, 0)])
+def test_the_queue_that_lesson_10_leaves_goes_with_the_kits_only_if_the_lesson_made_it(
+    in_front: tuple[Kit, Board], is_in_lesson: bool, strangers: int
+) -> None:
+    kit, board = in_front
+    if is_in_lesson:
+        board.page.agree(do="lesson", lesson="10-tres-maneras.ini")
+    kit.run_ok("docs/broker_retries.py", "--no-limit")
+    put(kit, LOOP_QUEUE, strangers)
+    kit.wait_for_depth(LOOP_QUEUE, 1 + strangers)
+    question = board.page.reply(**PREPARE)["question"]
+    assert (f"{1 + strangers} en {LOOP_QUEUE}" in question) == is_in_lesson
+    assert ("no constan como publicados" in question) == bool(strangers)
+    board.page.agree(**PREPARE)
+    with connect(kit.settings) as connection:
+        assert status.depth(connection, LOOP_QUEUE) == (None if is_in_lesson else (1, 0))
+        connection.channel().queue_delete(LOOP_QUEUE)

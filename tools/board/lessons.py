@@ -22,7 +22,7 @@ from tools.board.actions import build_consumer_command
 from tools.board.deletion import QueueDeleter
 from tools.board.examples import ExampleRunner, OutboxStatus, build_subscriber_command
 from tools.board.log import Log
-from tools.board.losses import MessageInventory
+from tools.board.losses import LOOP_QUEUE, MessageInventory
 from tools.board.scripts import ScriptRun, Scripts
 from tools.board.validation import InvalidRequest, Request, RequestHandler
 from tools.board.work import (
@@ -45,7 +45,8 @@ OTHERS_QUEUES_STAY = "Quedan colas clásicas con los nombres del kit, porque el 
 EMPTY_TIMEOUT_S = 5  # for the tracker to notice that the deleted messages are gone
 # A lesson has the user run this program, which publishes an invented event to a queue of its own.
 EXAMPLE_PROGRAM = "docs/broker_retries.py"
-EXAMPLE_PLACE = "queue:broker_retry_queue"
+EXAMPLE_PLACES = ("queue:broker_retry_queue", f"queue:{LOOP_QUEUE}")
+EXAMPLE_USER = "Prueba 1"
 
 
 class LessonSummary(TypedDict, total=False):
@@ -481,7 +482,8 @@ class LessonController:
 
 def _is_from_example_program(entry: Step, step: LessonStep) -> bool:
     """Return whether the message comes from the example program, which this step asks to run."""
-    return entry.place == EXAMPLE_PLACE and any(
+    is_alike = entry.place in EXAMPLE_PLACES and entry.name == EXAMPLE_USER
+    return is_alike and any(
         EXAMPLE_PROGRAM in task.action.get("command", "") for task in step.tasks
     )
 

@@ -12,9 +12,9 @@ from typing import Any, NamedTuple
 from admin.dead_letters import safe_reading
 from admin.queues.agreement import Agreement, describe_classic_queues, describe_dead_letters
 from admin.queues.queue_statistics import Management
-from admin.queues.status import Found
+from admin.queues.status import Found, depth
 from common.connection import connect
-from common.exchange import DEAD_LETTER_QUEUE
+from common.exchange import DEAD_LETTER_QUEUE, Queue
 from terminal.broker.queue_arguments import main_queue
 from terminal.config import ConfigError, ScriptSettings
 from terminal.ownership import Probe
@@ -27,6 +27,7 @@ from tools.trace.vhost.topology import Topology
 
 TRACE_CATCH_UP_S = 3  # for the trace to catch up with messages that are moving
 STATISTICS_LAG_S = 10  # the management API may go on counting an unacked message for this long
+LOOP_QUEUE = "broker_loop_queue"  # A lesson's program creates it, and leaves its event there.
 
 # (connection, settings) -> the queues to delete
 Finder = Callable[[Any, ScriptSettings], list[Found]]
@@ -255,7 +256,8 @@ class MessageInventory:
         just after counting.
         """
         before = self._message_locations()
-        states = find(connection, settings)
+        found = find(connection, settings)
+        states = found + self._find_loop_queue(connection)
         after = self._message_locations()
         held = Counter(queue for queue, step in after.values() if step.state == HELD)
         own_consumers = self._count_unaffected_consumers(new_type)
@@ -278,11 +280,12 @@ class MessageInventory:
             if is_shared:
                 losses.of_others[AffectedItem("consumer", name)] = 1
         with Probe(connection) as probe:
-            foreign = probe.of_others(settings, losses.counts)
+            names = [state.queue.name for state in found]
+            foreign = probe.of_others(settings, names)
             losses.of_others.update(AffectedItem("queue", name) for name in foreign)
             # «Liberar los nombres» asks even about the board's own classic queues.
             own = self.list_own_queues(probe) if new_type else set()
-            for name in losses.counts:
+            for name in names:
                 if not (name in foreign or name in own or probe.is_kits(settings, name)):
                     losses.of_others[AffectedItem("classic", name)] = 1
         untracked = totals.copy()
@@ -293,6 +296,15 @@ class MessageInventory:
         for queue, count in (+untracked).items():
             losses.of_others[losses.make_message_item(queue)] += count
         return losses
+
+    def _find_loop_queue(self, connection: Any) -> list[Found]:
+        """Return that queue if it still has the lesson's event, which proves who has created it."""
+        is_own = any(
+            queue == LOOP_QUEUE and step.message in self._own_ids
+            for queue, step in self._message_locations().values()
+        )
+        counts = is_own and depth(connection, LOOP_QUEUE)
+        return [Found(Queue(LOOP_QUEUE, {}), *counts)] if counts else []
 
     def _count_unaffected_consumers(self, new_type: str) -> Counter[str]:
         """Count, by queue, the board's own consumers and those of the kit's scripts in a terminal.
