@@ -389,3 +389,21 @@ def test_a_step_of_text_stops_the_publisher_of_the_step_before_and_keeps_its_con
     board.page.agree(do="lesson", lesson="mía.ini", step=1)
     board.scene(lambda scene: scene["n"] > publishing["n"] and roles(scene) == ["consumer"])
     assert kit.consumers("loyalty_queue") == 1
+
+
+@pytest.mark.any_broker
+@pytest.mark.heavy(reason="it plays a lesson in a browser")
+def test_closing_more_controls_leaves_nothing_of_a_queue_that_the_step_does_not_show(
+    kit: Kit, page: Any
+) -> None:
+    with kit.channel() as channel:
+        channel.queue_declare("ventas", durable=True)
+    kit.publish(b"", queue="ventas")
+    reader = at_school(page, kit)
+    page.set_viewport_size(SCREENS[1])
+    reader.open(CLASS.name)
+    page.get_by_role("button", name="Más controles").click()
+    page.get_by_text("+1", exact=True).scroll_into_view_if_needed()
+    page.get_by_role("button", name="Más controles").click()
+    expect(page.locator(".counter")).to_have_count(0)
+    expect(page.locator("#publishers")).to_be_in_viewport(ratio=1)

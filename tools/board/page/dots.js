@@ -103,7 +103,7 @@ export class Dots {
   }
 
   _drawAll() {
-    for (const place of [...this._byPlace.keys(), ...this._places.names()]) {
+    for (const place of [...this._byPlace.keys(), ...this._counters.keys(), ...this._places.names()]) {
       this._changed.add(place);
     }
     this._drawSoon();
