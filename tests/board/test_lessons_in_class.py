@@ -12,7 +12,7 @@ from common.exchange import EXCHANGE
 from ecomarket.events import decode
 from terminal.urls import BrokerUrl
 from tests.support.board_process import Board
-from tests.support.browser import PROJECTOR, SCREENS, check_layout, expect, on_board
+from tests.support.browser import NEXT_FRAMES, PROJECTOR, SCREENS, check_layout, expect, on_board
 from tests.support.kit import Kit
 from tests.support.lesson_reader import LESSONS, WAIT_S, Reader
 from tests.support.waiting import wait_until
@@ -36,6 +36,21 @@ SLOW_START = (
 NOTE_HINTS = """window.hints = new Set();
 new MutationObserver(() => hints.add(document.getElementById("lesson-detour")?.textContent ?? ""))
     .observe(document, {childList: true, subtree: true, characterData: true})"""
+# The names that go on in a second line at a place other than an underscore
+BROKEN_NAMES = """() => [...document.querySelectorAll("#diagram :is(h3, .key)")].filter((name) => {
+    const texts = document.createTreeWalker(name, NodeFilter.SHOW_TEXT);
+    const range = document.createRange();
+    while (texts.nextNode()) {
+        for (const {index, 0: word} of texts.currentNode.data.matchAll(/\\p{L}+/gu)) {
+            range.setStart(texts.currentNode, index);
+            range.setEnd(texts.currentNode, index + word.length);
+            if (range.getClientRects().length > 1) {
+                return true;
+            }
+        }
+    }
+    return name.scrollWidth > name.clientWidth + 1;
+}).map((name) => name.textContent)"""
 INVENTED_USERS = "colas que no son del kit, porque están enlazadas con user_events: "
 
 
@@ -407,3 +422,19 @@ def test_closing_more_controls_leaves_nothing_of_a_queue_that_the_step_does_not_
     page.get_by_role("button", name="Más controles").click()
     expect(page.locator(".counter")).to_have_count(0)
     expect(page.locator("#publishers")).to_be_in_viewport(ratio=1)
+
+
+@pytest.mark.any_broker
+@pytest.mark.heavy(reason="it plays a lesson in a browser")
+def test_with_more_controls_the_names_of_lessons_10_and_14_can_be_read_on_every_screen(
+    own_kit: Kit, page: Any
+) -> None:
+    reader = Reader(page, own_kit, Board(own_kit))
+    for name in "10-tres-maneras.ini", "14-claves.ini":
+        reader.open(name)
+        reader.do_task()
+        page.get_by_role("button", name="Más controles").click()
+        for screen in SCREENS:
+            page.set_viewport_size(screen)
+            page.evaluate(NEXT_FRAMES)
+            assert page.evaluate(BROKEN_NAMES) == [], screen
