@@ -87,7 +87,7 @@ def _has_only_other_marks(wal: BinaryIO, mark: bytes) -> bool:
         if its_salts != salts:  # The rest is left from before the last checkpoint.
             break
         written.add(number)
-        # A commit of all pages fits any file. A restore by SQLite's own backup writes one.
+        # SQLite's own restore rewrites every page, which leaves nothing of the main file to mix.
         if mark in page or 0 < pages <= len(written):
             return False
         if pages:

@@ -372,12 +372,12 @@ def test_a_board_that_was_closed_in_lesson_13_names_it_and_goes_on_there(
 
 @pytest.mark.any_broker
 @pytest.mark.heavy(reason="CI has quicker tests of the board")
-def test_a_copy_of_a_lesson_is_listed_last_with_the_name_of_its_file(
+def test_a_copy_of_a_lesson_is_listed_last_and_an_interrupted_one_stays_so_with_an_error(
     kit: Kit, tmp_path: Path
 ) -> None:
     more = write_lesson(tmp_path, "[a]\n")
     (tmp_path / "mía.ini").copy(tmp_path / "mía - copia.ini")
-    (tmp_path / "otra.ini").write_text("[a]\n")
+    (tmp_path / "otra.ini").write_text("[a]\n[b]\n")
     board = Board(kit, folder=kit.state / "no node", more=more)
     lessons = json.loads(board.page.ask("GET", "lesson?list")[1])["lessons"]
     assert [(lesson["name"], lesson["title"]) for lesson in lessons] == [
@@ -385,6 +385,12 @@ def test_a_copy_of_a_lesson_is_listed_last_with_the_name_of_its_file(
         ("otra.ini", "otra"),
         ("mía - copia.ini", "Mía (mía - copia.ini)"),
     ]
+    board.page.reply(do="lesson", lesson="otra.ini")
+    for name in "mía - copia.ini", "otra.ini":
+        (tmp_path / name).write_text("[a]\npregunat = ¿Qué?\n", encoding="utf-8")
+    _, interrupted, copy = json.loads(board.page.ask("GET", "lesson?list")[1])["lessons"]
+    assert "otra.ini" in interrupted["problem"] and interrupted["is_interrupted"]
+    assert "copia" in copy["problem"] and not copy["is_interrupted"]
 
 
 @pytest.mark.any_broker

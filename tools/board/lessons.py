@@ -57,7 +57,7 @@ class LessonSummary(TypedDict, total=False):
     done: list[bool]  # for each step
     step: int  # at which it goes on
     is_interrupted: bool  # the first screen offers to go on with it
-    has_ended: bool  # `step` is then one that was skipped, or the first
+    has_ended: bool  # If so, `step` is the first skipped step, or 0.
     summary: str  # what was learned
     outlook: str  # what comes next
     command: str  # what to type next, if no lesson follows
@@ -222,18 +222,20 @@ class LessonController:
     def _list_lessons(self) -> list[LessonSummary]:
         """A lesson that repeats a title goes last, with its file's name: it may be a backup."""
         summaries: list[LessonSummary] = []
-        copies = []
+        copies: list[LessonSummary] = []
         for file in parser.files():
             try:
                 summary = self._summarize(parser.read(file))
             except KitError as error:
-                summaries.append({"problem": str(error)})
-                continue
-            if any(earlier.get("title") == summary["title"] for earlier in summaries):
-                summary["title"] += f" ({file.name})"
-                copies.append(summary)
+                is_interrupted = file.name == self._progress.interrupted
+                summary = {"problem": str(error), "is_interrupted": is_interrupted}
+                # Its title is unknown, but a copy's name begins like that of its original.
+                stems = (each["name"].partition(".ini")[0] for each in summaries if "name" in each)
+                is_copy = file.name.startswith(tuple(stems))
             else:
-                summaries.append(summary)
+                if is_copy := any(each.get("title") == summary["title"] for each in summaries):
+                    summary["title"] += f" ({file.name})"
+            (copies if is_copy else summaries).append(summary)
         return summaries + copies
 
     def _summarize(self, lesson: Lesson) -> LessonSummary:

@@ -199,7 +199,7 @@ class MessageInventory:
     def list_own_queues(self, probe: Probe) -> set[str]:
         """Return the queues that the board has created, or none if one of them is gone.
 
-        Their names have then been freed, which no listing shows without the management API."""
+        Without the management API, only a missing queue shows that the names were freed."""
         with self._lock:
             own = self._own_queues.copy()
         return own if all(map(probe.exists, own)) else set()

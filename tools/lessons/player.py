@@ -116,7 +116,7 @@ class StepPlayer:
         self._pressed_at: float | None = None  # when the task's button was last pressed
         self._acted_at: float | None = None  # the same for any button, or for a terminal
         self._is_starting_broker = False  # the task's button for a start or a restart was pressed
-        self._start_pressed_at: float | None = None  # any such button, until the broker is back
+        self._start_pressed_at: float | None = None  # a start or restart, by any button
         self._is_broker_button_refused = False
         self._has_rate = any(task.action["do"] == "rate" for task in self.step.tasks)
         self.has_outbox = any(task.action["do"] == "register" for task in self.step.tasks)

@@ -23,19 +23,20 @@ class Progress:
         self._file = state_dir / "lecciones.json"
         self._titles: dict[str, set[str]] = {}  # of the complete steps
         self._positions: dict[str, str | None] = {}  # a title, or None after the last step
-        self._interrupted: str | None = None  # a lesson's name, or ""; None if the file lacks it
+        # The name of the interrupted lesson, or "". A file of 15.0 does not say it, and gives None.
+        self.interrupted: str | None = None
         with suppress(OSError, ValueError, TypeError, AttributeError):  # missing or damaged
             stored = json.loads(self._file.read_bytes())
             positions = stored.pop(POSITIONS, {})
-            self._interrupted = stored.pop(INTERRUPTED, None)
+            self.interrupted = stored.pop(INTERRUPTED, None)
             self._titles = {name: set(map(str, titles)) for name, titles in stored.items()}
             self._positions = dict(positions.items())
 
     def is_interrupted(self, lesson: Lesson) -> bool:
         """Return whether the lesson was played last, and has neither ended nor been rewound."""
-        if self._interrupted is not None:
-            return lesson.name == self._interrupted
-        # Up to 15.0, the last position was that lesson's, and a first step could also be a rewind.
+        if self.interrupted is not None:
+            return lesson.name == self.interrupted
+        # In a file of 15.0, the last key was played last. At step 1, it may have been rewound.
         is_latest = lesson.name == next(reversed(self._positions), "")
         return is_latest and not self.has_ended(lesson) and self.step_to_resume(lesson) > 0
 
@@ -62,7 +63,7 @@ class Progress:
     def rewind(self, lessons: Iterable[Lesson]) -> None:
         """Make the lessons go on at their first step. Their complete steps stay marked."""
         self._positions |= {lesson.name: lesson.steps[0].title for lesson in lessons}
-        self._interrupted = ""
+        self.interrupted = ""
         self._write()
 
     def mark_reached(self, lesson: Lesson, number: int) -> None:
@@ -79,15 +80,15 @@ class Progress:
         titles = self._titles.setdefault(lesson.name, set())
         position = lesson.steps[number].title if number < len(lesson.steps) else None
         interrupted = "" if position is None else lesson.name
-        before = self._positions.get(lesson.name, ""), self._interrupted
+        before = self._positions.get(lesson.name, ""), self.interrupted
         if not completed <= titles or before != (position, interrupted):
             titles |= completed
             self._positions[lesson.name] = position
-            self._interrupted = interrupted
+            self.interrupted = interrupted
             self._write()
 
     def _write(self) -> None:
-        stored = {**self._titles, POSITIONS: self._positions, INTERRUPTED: self._interrupted}
+        stored = {**self._titles, POSITIONS: self._positions, INTERRUPTED: self.interrupted}
         try:
             write_private_file(self._file, json.dumps(stored, default=sorted))
         except KitError as error:  # the lesson can continue without saved progress

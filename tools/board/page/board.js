@@ -288,7 +288,7 @@ export async function run(order, name) {
   }
   line.begin(name);
   const answer = await send(order);
-  if (answer?.ok && !byId("lesson").hidden) {
+  if (answer?.ok && !byId("lesson").hidden && order.do !== "leave") {
     line.answer(""); // the diagram shows the result
   } else if (answer) {
     line.answer(answer.sentence, !answer.ok);

@@ -275,7 +275,7 @@ class RestartAuditor:
     ) -> None:
         """Record a loss for each publisher that has more copies in doubt than can be left.
 
-        Whatever any other publisher has in doubt may all be in the queue."""
+        A publisher with fewer copies in doubt may have lost none, so it is not named."""
         room -= list(fates.values()).count(SURVIVED)
         in_doubt = Counter(
             (copy.publisher, _explain_loss(copy, recovery, False).loss)
